@@ -309,8 +309,10 @@ fn asked(operation: &Operation) -> Vec<(Bytes, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::testing::operation;
     use crate::history::Error;
     use crate::workload::generator::op;
+    use crate::workload::kv_ops::{get, put};
 
     /// Returns a transaction with the given reads and appends, invoked at time `10 * id`.
     fn transaction(
@@ -319,7 +321,7 @@ mod tests {
         reads: &[(&str, &str)],
         puts: &[(&str, &str)],
     ) -> Operation {
-        let key = |list: &str| Bytes::from(format!("{APPEND}/{list}"));
+        let key = |list: &str| format!("{APPEND}/{list}");
         let mut request = pb::TxnRequest::default();
         let mut answer = pb::TxnResponse {
             succeeded: true,
@@ -333,15 +335,12 @@ mod tests {
         };
         for (list, value) in reads {
             let kv = baton_proto::mvccpb::KeyValue {
-                key: key(list),
+                key: key(list).into(),
                 value: (*value).to_owned().into(),
                 ..Default::default()
             };
             add(
-                Op::RequestRange(pb::RangeRequest {
-                    key: key(list),
-                    ..Default::default()
-                }),
+                Op::RequestRange(get(&key(list))),
                 OpAnswer::ResponseRange(pb::RangeResponse {
                     kvs: vec![kv],
                     ..Default::default()
@@ -350,32 +349,17 @@ mod tests {
         }
         for (list, value) in puts {
             add(
-                Op::RequestPut(pb::PutRequest {
-                    key: key(list),
-                    value: (*value).to_owned().into(),
-                    ..Default::default()
-                }),
+                Op::RequestPut(put(&key(list), (*value).to_owned(), 0)),
                 OpAnswer::ResponsePut(pb::PutResponse::default()),
             );
         }
-        Operation {
-            id,
-            workload: APPEND.into(),
-            client: 1,
-            member: 1,
-            called: id * 10,
-            returned: id * 10 + lasts,
-            request: request.into(),
-            outcome: Outcome::Ok(Answer::Txn(answer)),
-        }
+        let outcome = Outcome::Ok(Answer::Txn(answer));
+        operation(APPEND, id, id * 10..id * 10 + lasts, request, outcome)
     }
 
     fn unknown(operation: Operation) -> Operation {
         Operation {
-            outcome: Outcome::Unknown(Error {
-                code: 4,
-                message: String::new(),
-            }),
+            outcome: Outcome::Unknown(Error::new(4, "")),
             ..operation
         }
     }
@@ -447,10 +431,7 @@ mod tests {
     #[test]
     fn what_was_refused_and_is_there_nevertheless_is_called_g1a() {
         let refused = Operation {
-            outcome: Outcome::Failed(Error {
-                code: 9,
-                message: String::new(),
-            }),
+            outcome: Outcome::Failed(Error::new(9, "")),
             ..transaction(1, 5, &[], &[("a", "1")])
         };
         let history = vec![refused, transaction(2, 5, &[("a", "1")], &[])];

@@ -278,26 +278,15 @@ mod tests {
     use baton_proto::v3lockpb::LockRequest;
 
     use super::*;
+    use crate::check::testing::operation;
     use crate::history::{Error, Record};
 
     fn locks(leases: &[i64]) -> History {
         let lock = |&lease: &i64| {
-            Record::Operation(Operation {
-                id: lease.unsigned_abs(),
-                workload: "lock".into(),
-                client: 1,
-                member: 1,
-                called: 0,
-                returned: 1,
-                request: Request::Lock(LockRequest {
-                    name: "job".into(),
-                    lease,
-                }),
-                outcome: Outcome::Unknown(Error {
-                    code: 1,
-                    message: String::new(),
-                }),
-            })
+            let (id, name) = (lease.unsigned_abs(), "job".into());
+            let request = LockRequest { name, lease };
+            let given_up = Outcome::Unknown(Error::new(1, ""));
+            Record::Operation(operation("lock", id, 0..1, request, given_up))
         };
         History::of(leases.iter().map(lock))
     }
@@ -306,7 +295,6 @@ mod tests {
     fn the_services_may_remove_keys_of_several_calls_at_once_but_no_others() {
         let history = locks(&[10, 11]);
         let services = Services::of(&history);
-        let gone = |key: &'static str| Change::Delete(key.into());
         assert!(services.explain(&[gone("job/a"), gone("job/b")]));
         assert!(!services.explain(&[gone("job/a"), gone("job/c")]));
     }
@@ -315,34 +303,18 @@ mod tests {
     fn the_services_write_one_key_in_a_revision() {
         let history = locks(&[10, 11]);
         let services = Services::of(&history);
-        let made = |key: &'static str| {
-            Change::Put(KeyValue {
-                key: key.into(),
-                ..KeyValue::default()
-            })
-        };
-        assert!(services.explain(&[made("job/a")]));
-        assert!(!services.explain(&[made("job/a"), made("job/b")]));
+        assert!(services.explain(&[put("job/a", 0)]));
+        assert!(!services.explain(&[put("job/a", 0), put("job/b", 0)]));
     }
 
     fn deletion(id: u64, key: &'static str, range_end: &'static str) -> Operation {
-        Operation {
-            id,
-            workload: "register".into(),
-            client: 1,
-            member: 1,
-            called: id,
-            returned: id + 1,
-            request: Request::DeleteRange(pb::DeleteRangeRequest {
-                key: key.into(),
-                range_end: range_end.into(),
-                prev_kv: false,
-            }),
-            outcome: Outcome::Unknown(Error {
-                code: 4,
-                message: String::new(),
-            }),
-        }
+        let request = pb::DeleteRangeRequest {
+            key: key.into(),
+            range_end: range_end.into(),
+            prev_kv: false,
+        };
+        let timed_out = Outcome::Unknown(Error::new(4, ""));
+        operation("register", id, id..id + 1, request, timed_out)
     }
 
     fn put(key: &'static str, lease: i64) -> Change {
@@ -383,15 +355,10 @@ mod tests {
             id: 7,
             ..Default::default()
         };
-        let granted = Operation {
-            request: Request::LeaseGrant(pb::LeaseGrantRequest::default()),
-            outcome: Outcome::Ok(Answer::LeaseGrant(answer)),
-            ..deletion(1, "", "")
-        };
-        let mut leases = Leases::of(&History {
-            operations: vec![granted],
-            ..History::default()
-        });
+        let outcome = Outcome::Ok(Answer::LeaseGrant(answer));
+        let request = pb::LeaseGrantRequest::default();
+        let granted = operation("register", 1, 1..2, request, outcome);
+        let mut leases = Leases::of(&History::of([Record::Operation(granted)]));
         leases.follow(&[put("a", 7), put("b", 7), put("c", 0), put("d", 8)]);
         assert!(leases.ended(&[gone("a"), gone("b")]));
         assert!(!leases.ended(&[gone("a")]));

@@ -136,6 +136,7 @@ mod tests {
     use baton_proto::v3lockpb::LockRequest;
 
     use super::*;
+    use crate::check::testing::operation;
     use crate::history::{Error, Record};
 
     #[test]
@@ -148,16 +149,8 @@ mod tests {
                 name: "job".into(),
                 lease: 10,
             };
-            let history = History::of([Record::Operation(Operation {
-                id: 1,
-                workload: "lock".into(),
-                client: 1,
-                member: 1,
-                called: 0,
-                returned: 1,
-                request: request.into(),
-                outcome,
-            })]);
+            let lock = operation("lock", 1, 0..1, request, outcome);
+            let history = History::of([Record::Operation(lock)]);
             let timing = Timing::of(&history);
             assert_eq!(Deleters::of(&history).may_have(b"job/a", 5, &timing), may);
         }

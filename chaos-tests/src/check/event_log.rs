@@ -234,10 +234,7 @@ mod tests {
     }
 
     fn broken() -> WatchEvent {
-        WatchEvent::Broken(Error {
-            code: 14,
-            message: "reset".into(),
-        })
+        WatchEvent::Broken(Error::new(14, "reset"))
     }
 
     /// Builds the event log of witnesses with these events.

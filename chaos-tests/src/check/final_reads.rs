@@ -82,6 +82,7 @@ mod tests {
     use baton_proto::etcdserverpb as pb;
 
     use super::*;
+    use crate::check::testing::operation;
     use crate::history::{Operation, Outcome, Record};
 
     /// How many members could be compared that had compacted their history so far.
@@ -91,16 +92,10 @@ mod tests {
                 compact_revision,
                 ..Default::default()
             };
-            Record::Operation(Operation {
-                id: member,
-                workload: FINAL.into(),
-                client: 1,
-                member,
-                called: 1,
-                returned: 2,
-                request: pb::HashKvRequest { revision: 9 }.into(),
-                outcome: Outcome::Ok(Answer::HashKv(answer)),
-            })
+            let request = pb::HashKvRequest { revision: 9 };
+            let outcome = Outcome::Ok(Answer::HashKv(answer));
+            let call = operation(FINAL, member, 1..2, request, outcome);
+            Record::Operation(Operation { member, ..call })
         });
         judge(&History::of(hashed)).facts["members whose hashes were compared"]
     }

@@ -197,20 +197,15 @@ fn grows(parts: &[u64], resource: &Resource) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{MemberStep, Record};
+    use crate::check::testing::observed;
+    use crate::history::MemberStep;
 
     const SECOND: Nanos = 1_000_000_000;
 
     /// Returns the history of a process that was sampled every two seconds for `seconds`.
     fn watched(seconds: u64, usage: impl Fn(u64) -> Usage) -> History {
-        let looks = (0..seconds / 2).map(|look| {
-            Record::Member(MemberStep {
-                member: 1,
-                at: look * 2 * SECOND,
-                event: MemberEvent::Usage(usage(look * 2)),
-            })
-        });
-        History::of(looks)
+        let sample = |second| observed(1, second * SECOND, MemberEvent::Usage(usage(second)));
+        History::of((0..seconds / 2).map(|look| sample(look * 2)))
     }
 
     fn memory(mib: u64) -> Usage {

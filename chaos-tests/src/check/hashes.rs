@@ -140,32 +140,18 @@ fn alarms(history: &History, judgement: &mut Judgement) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{MemberStep, Operation, Outcome, Record};
+    use crate::check::testing::{observed, operation};
+    use crate::history::{Operation, Outcome, Record};
     use baton_proto::etcdserverpb as pb;
 
     fn state(member: Member, index: u64, hash: u64) -> Record {
-        Record::Member(MemberStep {
-            member,
-            at: index,
-            event: MemberEvent::StateHash {
-                index,
-                term: 1,
-                hash,
-            },
-        })
+        let term = 1;
+        observed(member, index, MemberEvent::StateHash { index, term, hash })
     }
 
     fn answered(member: Member, request: Request, answer: Answer) -> Record {
-        Record::Operation(Operation {
-            id: member,
-            workload: "maintenance".into(),
-            client: 1,
-            member,
-            called: 1,
-            returned: 2,
-            request,
-            outcome: Outcome::Ok(answer),
-        })
+        let call = operation("maintenance", member, 1..2, request, Outcome::Ok(answer));
+        Record::Operation(Operation { member, ..call })
     }
 
     fn hash_kv(member: Member, compact_revision: i64, hash: u32) -> Record {

@@ -173,7 +173,8 @@ fn goes_back(run: &[&&StatusReport]) -> Option<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{MemberStep, Operation, Outcome, Record};
+    use crate::check::testing::{observed, operation};
+    use crate::history::{Outcome, Record};
     use baton_proto::etcdserverpb as pb;
 
     fn status(leads: bool, term: u64, applied_index: u64) -> MemberEvent {
@@ -186,13 +187,8 @@ mod tests {
     }
 
     fn judged(steps: &[(Member, MemberEvent)]) -> Judgement {
-        let records = steps.iter().zip(1..).map(|((member, event), at)| {
-            Record::Member(MemberStep {
-                member: *member,
-                at,
-                event: event.clone(),
-            })
-        });
+        let timed = steps.iter().zip(1..);
+        let records = timed.map(|((member, event), at)| observed(*member, at, event.clone()));
         judge(&History::of(records))
     }
 
@@ -228,16 +224,9 @@ mod tests {
                 raft_index,
                 ..Default::default()
             };
-            Record::Operation(Operation {
-                id,
-                workload: "maintenance".into(),
-                client: 1,
-                member: 1,
-                called: 10 * id,
-                returned: 10 * id + 5,
-                request: pb::StatusRequest::default().into(),
-                outcome: Outcome::Ok(Answer::Status(status)),
-            })
+            let (request, during) = (pb::StatusRequest::default(), 10 * id..10 * id + 5);
+            let outcome = Outcome::Ok(Answer::Status(status));
+            Record::Operation(operation("maintenance", id, during, request, outcome))
         };
         let judged = |indexes: [u64; 3]| {
             let told = (1..).zip(indexes).map(|(id, index)| told(id, index));

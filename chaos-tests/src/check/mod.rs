@@ -171,7 +171,7 @@ fn compared(by_revision: [Judgement; 2], mut by_order: [Judgement; 2]) -> Vec<Ju
 }
 
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 
 #[cfg(test)]
 mod tests {

@@ -201,8 +201,8 @@ fn too_large(op: &Operation, judgement: &mut Judgement) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::testing::fault;
-    use crate::history::{Answer, Error, MemberStep, Phase, Record};
+    use crate::check::testing::{fault, leads, operation};
+    use crate::history::{Answer, Error, Phase, Record};
     use baton_proto::etcdserverpb as pb;
 
     fn judged(bytes: usize, outcome: Outcome) -> Judgement {
@@ -210,16 +210,7 @@ mod tests {
             value: vec![b'.'; bytes].into(),
             ..Default::default()
         };
-        let large = Record::Operation(Operation {
-            id: 1,
-            workload: WORKLOAD.into(),
-            client: 1,
-            member: 1,
-            called: 1,
-            returned: 2,
-            request: put.into(),
-            outcome,
-        });
+        let large = Record::Operation(operation(WORKLOAD, 1, 1..2, put, outcome));
         judge(&History::of([large]), STABLE_ELECTION_TIMEOUT)
     }
 
@@ -228,47 +219,21 @@ mod tests {
     /// Returns a minute of overload in which some calls of other clients time out, with a status every two seconds from a
     /// leader of each given term.
     fn load(unanswered: u64, terms: &[u64], more: Vec<Record>) -> Judgement {
-        let operation = |id, workload: &str, called, returned, outcome| {
-            Record::Operation(Operation {
-                id,
-                workload: workload.into(),
-                client: 1,
-                member: 1,
-                called,
-                returned,
-                request: pb::PutRequest::default().into(),
-                outcome,
-            })
+        let put = |workload: &str, id, during, outcome| {
+            let request = pb::PutRequest::default();
+            Record::Operation(operation(workload, id, during, request, outcome))
         };
-        let mut records = vec![operation(1, WORKLOAD, 0, 60 * SECOND, taken())];
+        let mut records = vec![put(WORKLOAD, 1, 0..60 * SECOND, taken())];
         for id in 0..200 {
             let outcome = match id < unanswered {
-                true => Outcome::Unknown(Error {
-                    code: 4,
-                    message: NO_ANSWER.into(),
-                }),
+                true => Outcome::Unknown(Error::new(4, NO_ANSWER)),
                 false => taken(),
             };
             let called = (20 + id / 10) * SECOND;
-            records.push(operation(
-                id + 2,
-                "register",
-                called,
-                called + SECOND,
-                outcome,
-            ));
+            records.push(put("register", id + 2, called..called + SECOND, outcome));
         }
         for (number, term) in (10..).zip(terms) {
-            records.push(Record::Member(MemberStep {
-                member: 1,
-                at: number * 2 * SECOND,
-                event: MemberEvent::Status {
-                    leads: true,
-                    term: *term,
-                    applied_index: 1,
-                    revision: 1,
-                },
-            }));
+            records.push(leads(1, *term, number * 2 * SECOND));
         }
         records.extend(more);
         judge(&History::of(records), STABLE_ELECTION_TIMEOUT)
@@ -298,24 +263,14 @@ mod tests {
             fault("isolate", 19 * SECOND, Phase::Healed("shown".into())),
         ];
         assert_eq!(load(0, &[3, 3, 4], isolated).violations, []);
-        let moved = Record::Operation(Operation {
-            id: 1000,
-            workload: "maintenance".into(),
-            client: 1,
-            member: 1,
-            called: 21 * SECOND,
-            returned: 23 * SECOND,
-            request: pb::MoveLeaderRequest::default().into(),
-            outcome: Outcome::Ok(Answer::MoveLeader(pb::MoveLeaderResponse::default())),
-        });
+        let (request, during) = (pb::MoveLeaderRequest::default(), 21 * SECOND..23 * SECOND);
+        let outcome = Outcome::Ok(Answer::MoveLeader(pb::MoveLeaderResponse::default()));
+        let moved = Record::Operation(operation("maintenance", 1000, during, request, outcome));
         assert_eq!(load(0, &[3, 3, 4], vec![moved]).violations, []);
     }
 
     fn failed(code: i32) -> Outcome {
-        Outcome::Failed(Error {
-            code,
-            message: "etcdserver: request is too large".into(),
-        })
+        Outcome::Failed(Error::new(code, "etcdserver: request is too large"))
     }
 
     fn taken() -> Outcome {

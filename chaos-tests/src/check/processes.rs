@@ -32,16 +32,11 @@ pub fn judge(history: &History) -> Judgement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{MemberStep, Record};
+    use crate::check::testing::observed;
 
     fn history(events: impl IntoIterator<Item = MemberEvent>) -> History {
-        History::of(events.into_iter().zip(1..).map(|(event, at)| {
-            Record::Member(MemberStep {
-                member: 2,
-                at,
-                event,
-            })
-        }))
+        let timed = events.into_iter().zip(1..);
+        History::of(timed.map(|(event, at)| observed(2, at, event)))
     }
 
     fn ended(expected: bool) -> MemberEvent {

@@ -337,23 +337,14 @@ mod tests {
     use baton_proto::mvccpb::{Event, KeyValue};
 
     use super::*;
-    use crate::check::testing::header;
+    use crate::check::testing::{self, header};
     use crate::history::{Error, WatchEvent, WatchStep};
     use crate::workload::kv_ops::{by_creation, put, txn};
 
     const JOB: &str = "queue/job/q0/00001/0-1";
 
     fn operation(id: u64, asked: Op, outcome: Outcome) -> Operation {
-        Operation {
-            id,
-            workload: "queue".into(),
-            client: 1,
-            member: 1,
-            called: id,
-            returned: id,
-            request: txn([], [asked], []).into(),
-            outcome,
-        }
+        testing::operation("queue", id, id..id, txn([], [asked], []), outcome)
     }
 
     fn answered(revision: i64) -> Outcome {

@@ -49,8 +49,8 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::testing::{fault, plan};
-    use crate::history::{MemberStep, Phase, Record};
+    use crate::check::testing::{fault, observed, plan};
+    use crate::history::Phase;
     use crate::plan::{Fault, Target, sequential};
 
     #[test]
@@ -61,11 +61,8 @@ mod tests {
             (Fault::RollBack { target }, 30, 1),
             (Fault::Kill { target }, 10, 1),
         ] {
-            let detected = Record::Member(MemberStep {
-                member: 2,
-                at: 20,
-                event: MemberEvent::Inconsistent("found data inconsistency".into()),
-            });
+            let event = MemberEvent::Inconsistent("found data inconsistency".into());
+            let detected = observed(2, 20, event);
             let history = History::of([fault(&injected.kind(), at, Phase::Installing), detected]);
             let faults = sequential(0, 0, [(0, injected)]);
             let judged = judge(&history, &Plan { faults, ..plan() });

@@ -1,9 +1,15 @@
 //! History builders for the checkers' unit tests.
 
+use std::ops::Range;
+
 use baton_proto::etcdserverpb as pb;
 
-use crate::history::{Answer, FaultStep, Member, Nanos, Operation, Outcome, Phase, Record};
+use crate::history::{
+    Answer, FaultStep, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Phase, Record,
+    Request,
+};
 use crate::plan::{Plan, Server};
+use crate::workload::kv_ops::put;
 
 /// A plan of which nothing matters.
 pub fn plan() -> Plan {
@@ -29,26 +35,50 @@ pub fn header(member: Member, revision: i64) -> pb::ResponseHeader {
     }
 }
 
+/// A call of client 1 to member 1, from its invocation to its completion.
+pub fn operation(
+    workload: &str,
+    id: u64,
+    during: Range<Nanos>,
+    request: impl Into<Request>,
+    outcome: Outcome,
+) -> Operation {
+    Operation {
+        id,
+        workload: workload.into(),
+        client: 1,
+        member: 1,
+        called: during.start,
+        returned: during.end,
+        request: request.into(),
+        outcome,
+    }
+}
+
+/// An observation of a member.
+pub fn observed(member: Member, at: Nanos, event: MemberEvent) -> Record {
+    Record::Member(MemberStep { member, at, event })
+}
+
+/// The status of a member that leads in `term`.
+pub fn leads(member: Member, term: u64, at: Nanos) -> Record {
+    let status = MemberEvent::Status {
+        leads: true,
+        term,
+        applied_index: 1,
+        revision: 1,
+    };
+    observed(member, at, status)
+}
+
 /// A write of `a` that was acknowledged at a revision.
 pub fn put_acknowledged(revision: i64, returned: Nanos) -> Operation {
     let answer = pb::PutResponse {
         header: Some(header(1, revision)),
         prev_kv: None,
     };
-    Operation {
-        id: 1,
-        workload: "register".into(),
-        client: 1,
-        member: 1,
-        called: 0,
-        returned,
-        request: pb::PutRequest {
-            key: "a".into(),
-            ..Default::default()
-        }
-        .into(),
-        outcome: Outcome::Ok(Answer::Put(answer)),
-    }
+    let outcome = Outcome::Ok(Answer::Put(answer));
+    operation("register", 1, 0..returned, put("a", "", 0), outcome)
 }
 
 /// A step of the first fault of a plan, which is about the first member.

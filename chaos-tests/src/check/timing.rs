@@ -200,26 +200,13 @@ fn leader_changes(history: &History) -> Vec<(Nanos, Nanos)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::testing::{fault, put_acknowledged};
-    use crate::history::{MemberStep, Record};
+    use crate::check::testing::{fault, leads, put_acknowledged};
+    use crate::history::Record;
 
     fn put(revision: i64, called: Nanos, returned: Nanos) -> Record {
         let mut put = put_acknowledged(revision, returned);
         put.called = called;
         Record::Operation(put)
-    }
-
-    fn leads(member: u64, term: u64, at: Nanos) -> Record {
-        Record::Member(MemberStep {
-            member,
-            at,
-            event: MemberEvent::Status {
-                leads: true,
-                term,
-                applied_index: 1,
-                revision: 1,
-            },
-        })
     }
 
     #[test]

@@ -603,6 +603,7 @@ fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::plan::{Load, PlannedFault, Target, Workload};
+    use crate::workload::kv_ops;
 
     #[test]
     fn binary_bytes_are_escaped_and_long_values_truncated() {
@@ -613,25 +614,15 @@ mod tests {
 
     #[test]
     fn request_description_has_keys_and_values() {
-        let put = pb::PutRequest {
+        let put = kv_ops::put("k", "v", 255);
+        assert_eq!(request(&put.clone().into()), "put k = v with lease ff");
+        let unchanged = pb::Compare {
             key: "k".into(),
-            value: "v".into(),
-            lease: 255,
+            target: CompareTarget::Mod.into(),
+            target_union: Some(TargetUnion::ModRevision(7)),
             ..Default::default()
         };
-        assert_eq!(request(&put.clone().into()), "put k = v with lease ff");
-        let txn = pb::TxnRequest {
-            compare: vec![pb::Compare {
-                key: "k".into(),
-                target: CompareTarget::Mod.into(),
-                target_union: Some(TargetUnion::ModRevision(7)),
-                ..Default::default()
-            }],
-            success: vec![pb::RequestOp {
-                request: Some(Op::RequestPut(put)),
-            }],
-            failure: Vec::new(),
-        };
+        let txn = kv_ops::txn([unchanged], [Op::RequestPut(put)], []);
         assert_eq!(
             request(&txn.into()),
             "if mod revision of k = 7 then { put k = v with lease ff }"

@@ -15,6 +15,7 @@ use crate::plan::{DiskKind, Fault, Gate, Load, Plan, PlannedFault, Server, Workl
 use crate::run::{Run, RunMode};
 use crate::seed;
 use crate::verdict::{Judgement, Verdict, Violation};
+use crate::workload::kv_ops;
 
 const MS: Nanos = 1_000_000;
 const SECOND: Nanos = 1000 * MS;
@@ -77,19 +78,12 @@ pub fn verdict(plan: &Plan, history: &History) -> Verdict {
     );
     real_time.count("reads compared", 5120);
     real_time.count("real-time edges", 44_120);
-    let read = history
-        .operations
-        .iter()
-        .find(|operation| {
-            matches!(operation.request, Request::Range(_)) && operation.called > 9 * SECOND
-        })
+    let operations = || history.operations.iter();
+    let read = operations()
+        .find(|op| matches!(op.request, Request::Range(_)) && op.called > 9 * SECOND)
         .expect("the example reads");
-    let write = history
-        .operations
-        .iter()
-        .rfind(|operation| {
-            matches!(operation.request, Request::Put(_)) && operation.returned < read.called
-        })
+    let write = operations()
+        .rfind(|op| matches!(op.request, Request::Put(_)) && op.returned < read.called)
         .expect("the example writes");
     real_time.violated(
         Violation::new(format!(
@@ -175,36 +169,21 @@ fn faults(records: &mut Vec<Record>) {
     let proof = |text: &str| Phase::Proved(text.into());
     let healed = |text: &str| Phase::Healed(text.into());
     step(0, "isolate", &[1], 3500, Phase::Installing);
-    step(
-        0,
-        "isolate",
-        &[1],
-        3900,
-        proof("418 packets dropped; m1 reaches neither m2 nor m3"),
-    );
+    let dropped = proof("418 packets dropped; m1 reaches neither m2 nor m3");
+    step(0, "isolate", &[1], 3900, dropped);
     step(0, "isolate", &[1], 8500, Phase::Healing);
     step(0, "isolate", &[1], 8800, healed("m1 reaches m2 and m3"));
     step(1, "delay", &[], 6000, Phase::Installing);
-    step(
-        1,
-        "delay",
-        &[],
-        6500,
-        Phase::Unproved("no packet went through the queue".into()),
-    );
+    let unproved = Phase::Unproved("no packet went through the queue".into());
+    step(1, "delay", &[], 6500, unproved);
     step(1, "delay", &[], 9000, Phase::Healing);
     step(1, "delay", &[], 9100, healed("the queue is gone"));
     step(2, "kill", &[2], 11_500, Phase::Installing);
     step(2, "kill", &[2], 11_520, proof("process 4711 is gone"));
     step(2, "kill", &[2], 13_500, Phase::Healing);
     step(2, "kill", &[2], 13_900, healed("process 4720 serves"));
-    step(
-        3,
-        "power_cut",
-        &[],
-        13_000,
-        Phase::Skipped("no loop devices on this host".into()),
-    );
+    let skipped = Phase::Skipped("no loop devices on this host".into());
+    step(3, "power_cut", &[], 13_000, skipped);
     step(4, "pause", &[3], 16_000, Phase::Installing);
     step(4, "pause", &[3], 16_010, proof("state T"));
     step(4, "pause", &[3], 18_500, Phase::Healing);
@@ -225,13 +204,8 @@ fn members(records: &mut Vec<Record>) {
         records.push(Record::Member(MemberStep { member, at, event }));
     };
     for member in 1..=3 {
-        step(
-            member,
-            100 * MS * member,
-            MemberEvent::Started {
-                pid: 4709 + u32::try_from(member).unwrap(),
-            },
-        );
+        let pid = 4709 + u32::try_from(member).unwrap();
+        step(member, 100 * MS * member, MemberEvent::Started { pid });
     }
     for tick in 4..100_u64 {
         let at = tick * 250 * MS;
@@ -241,30 +215,20 @@ fn members(records: &mut Vec<Record>) {
             let down = member == 2 && (11_500..13_750).contains(&ms);
             let silent = member == 3 && (16_000..18_500).contains(&ms);
             if member == 2 && ms == 11_500 {
-                let status = "killed by signal 9".to_owned();
-                step(
-                    member,
-                    at,
-                    MemberEvent::Ended {
-                        status,
-                        expected: true,
-                    },
-                );
+                let (status, expected) = ("killed by signal 9".to_owned(), true);
+                step(member, at, MemberEvent::Ended { status, expected });
             }
             if member == 2 && ms == 13_750 {
                 step(member, at, MemberEvent::Started { pid: 4720 });
             } else if !down && !silent {
                 let cut = member == 1 && (3900..8800).contains(&ms);
-                step(
-                    member,
-                    at,
-                    MemberEvent::Status {
-                        leads: member == leads || (cut && ms < 5000),
-                        term: if cut { 2 } else { term },
-                        applied_index: if cut { 3900 / 3 } else { ms / 3 },
-                        revision: i64::try_from(ms / 3).unwrap(),
-                    },
-                );
+                let status = MemberEvent::Status {
+                    leads: member == leads || (cut && ms < 5000),
+                    term: if cut { 2 } else { term },
+                    applied_index: if cut { 3900 / 3 } else { ms / 3 },
+                    revision: i64::try_from(ms / 3).unwrap(),
+                };
+                step(member, at, status);
             }
         }
     }
@@ -289,12 +253,9 @@ fn operations(records: &mut Vec<Record>) {
             break;
         }
         let member = rng.random_range(1..=3);
-        let (took, outcome) = fate(&mut rng, member, at);
+        let (took, outcome) = latency_and_failure(&mut rng, member, at);
         let request = request(&mut rng, workload, id);
-        let outcome = match outcome {
-            None => Outcome::Ok(answer(&request, at, id)),
-            Some(outcome) => outcome,
-        };
+        let outcome = outcome.unwrap_or_else(|| Outcome::Ok(answer(&request, at, id)));
         let unknown = matches!(outcome, Outcome::Unknown(_));
         records.push(Record::Operation(Operation {
             id,
@@ -312,9 +273,8 @@ fn operations(records: &mut Vec<Record>) {
         }
         clients[who].1 = at + took + rng.random_range(1..20 * MS);
     }
-    let id = u64::MAX;
     records.push(Record::Operation(Operation {
-        id,
+        id: u64::MAX,
         workload: "final".into(),
         client: 1_000_000,
         member: 1,
@@ -330,22 +290,14 @@ fn operations(records: &mut Vec<Record>) {
     }));
 }
 
-fn fate(rng: &mut SmallRng, member: Member, at: Nanos) -> (Nanos, Option<Outcome>) {
-    let error = |code: Code, message: &str| Error {
-        code: code as i32,
-        message: message.into(),
-    };
+fn latency_and_failure(rng: &mut SmallRng, member: Member, at: Nanos) -> (Nanos, Option<Outcome>) {
+    let error = |code: Code, message: &str| Error::new(code as i32, message);
     let ms = at / MS;
     let cut = member == 1 && (3900..8800).contains(&ms);
     let no_leader = (3900..5200).contains(&ms) || (11_500..12_800).contains(&ms);
     if member == 2 && (11_500..13_900).contains(&ms) {
-        return (
-            MS,
-            Some(Outcome::Failed(error(
-                Code::Unavailable,
-                "connection refused",
-            ))),
-        );
+        let refused = Outcome::Failed(error(Code::Unavailable, "connection refused"));
+        return (MS, Some(refused));
     }
     if cut || no_leader || (member == 3 && (16_000..18_500).contains(&ms)) {
         let lost = Outcome::Unknown(error(Code::DeadlineExceeded, "no answer in time"));
@@ -354,10 +306,8 @@ fn fate(rng: &mut SmallRng, member: Member, at: Nanos) -> (Nanos, Option<Outcome
     let slow = (6000..9100).contains(&ms);
     let base = if slow { 60 * MS } else { MS };
     let tail = rng.random_range(0.0..1.0_f64).powi(6);
-    (
-        base + rng.random_range(0..2 * MS) + (40.0 * MS as f64 * tail) as u64,
-        None,
-    )
+    let took = base + rng.random_range(0..2 * MS) + (40.0 * MS as f64 * tail) as u64;
+    (took, None)
 }
 
 fn request(rng: &mut SmallRng, workload: &str, id: u64) -> Request {
@@ -366,19 +316,9 @@ fn request(rng: &mut SmallRng, workload: &str, id: u64) -> Request {
         return pb::LeaseKeepAliveRequest { id: 0x1234 }.into();
     }
     if rng.random_bool(0.5) {
-        return pb::RangeRequest {
-            key: key.into(),
-            ..Default::default()
-        }
-        .into();
+        return kv_ops::get(&key).into();
     }
-    let value = format!("{workload}/{id} {HARMFUL}");
-    pb::PutRequest {
-        key: key.into(),
-        value: value.into(),
-        ..Default::default()
-    }
-    .into()
+    kv_ops::put(&key, format!("{workload}/{id} {HARMFUL}"), 0).into()
 }
 
 fn answer(request: &Request, at: Nanos, id: u64) -> Answer {

@@ -340,7 +340,7 @@ fn rows(clients: BTreeMap<u32, Vec<&Operation>>) -> Vec<Vec<&Operation>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{MemberStep, Record};
+    use crate::check::testing::leads;
     use crate::report::example;
 
     #[test]
@@ -370,18 +370,7 @@ mod tests {
 
     #[test]
     fn member_is_silent_between_distant_status_reports() {
-        let status = |at: Nanos| {
-            Record::Member(MemberStep {
-                member: 1,
-                at,
-                event: MemberEvent::Status {
-                    leads: true,
-                    term: 2,
-                    applied_index: 1,
-                    revision: 1,
-                },
-            })
-        };
+        let status = |at| leads(1, 2, at);
         let (plan, _) = example::run();
         let second = 1_000_000_000;
         let history = History::of([status(second), status(2 * second), status(9 * second)]);
@@ -402,15 +391,8 @@ mod tests {
         assert!(isolate.from < isolate.proved.unwrap());
         assert!(isolate.proved < isolate.healing && isolate.healing < Some(isolate.until));
         assert!(matches!(isolate.effect, Effect::Proved(_)));
-        assert!(
-            bands
-                .iter()
-                .any(|band| matches!(band.effect, Effect::Unproved(_)))
-        );
-        assert!(
-            bands
-                .iter()
-                .any(|band| matches!(band.effect, Effect::Skipped(_)))
-        );
+        let effects = || bands.iter().map(|band| &band.effect);
+        assert!(effects().any(|effect| matches!(effect, Effect::Unproved(_))));
+        assert!(effects().any(|effect| matches!(effect, Effect::Skipped(_))));
     }
 }

@@ -30,7 +30,7 @@ fn change_list(
     history: &mut History,
     rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &Bytes, &mut Vec<String>) -> bool,
-) -> bool {
+) -> Option<()> {
     change_answer(history, rng, |operation, answer| {
         lists(answer).any(|(key, value)| {
             let text = String::from_utf8_lossy(value).into_owned();
@@ -56,7 +56,7 @@ fn lists(answer: &mut Answer) -> impl Iterator<Item = (&Bytes, &mut Bytes)> {
         .map(|kv| (&kv.key, &mut kv.value))
 }
 
-fn lose(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_list(history, rng, |_, _, list| {
         let long = list.len() > 2;
         if long {
@@ -66,7 +66,7 @@ fn lose(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn repeat(history: &mut History, rng: &mut SmallRng) -> bool {
+fn repeat(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_list(history, rng, |_, _, list| {
         let last = list.last().cloned();
         list.extend(last);
@@ -74,14 +74,14 @@ fn repeat(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn invent(history: &mut History, rng: &mut SmallRng) -> bool {
+fn invent(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_list(history, rng, |_, _, list| {
         list.push("77".into());
         true
     })
 }
 
-fn swap(history: &mut History, rng: &mut SmallRng) -> bool {
+fn swap(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_list(history, rng, |_, _, list| {
         let long = list.len() > 2;
         if long {
@@ -89,6 +89,12 @@ fn swap(history: &mut History, rng: &mut SmallRng) -> bool {
         }
         long
     })
+}
+
+/// Returns the last element of a list.
+fn last_element(list: &[u8]) -> String {
+    let text = String::from_utf8_lossy(list);
+    text.rsplit(',').next().unwrap_or_default().to_owned()
 }
 
 /// Lists that an operation appended to.
@@ -103,12 +109,8 @@ fn appended(operation: &Operation) -> Vec<(Bytes, String)> {
     let ours = puts
         .iter()
         .filter(|put| put.key.starts_with(APPEND.as_bytes()));
-    ours.map(|put| {
-        let text = String::from_utf8_lossy(&put.value).into_owned();
-        let last = text.rsplit(',').next().unwrap_or_default().to_owned();
-        (put.key.clone(), last)
-    })
-    .collect()
+    ours.map(|put| (put.key.clone(), last_element(&put.value)))
+        .collect()
 }
 
 /// Returns every element that any client read.
@@ -123,21 +125,18 @@ fn read(history: &History) -> Vec<String> {
     elements
 }
 
-fn refuse(history: &mut History, rng: &mut SmallRng) -> bool {
+fn refuse(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let read = read(history);
-    let drawn = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         appended(operation)
             .iter()
             .any(|(_, element)| read.contains(element))
-    });
-    let Some(at) = drawn else {
-        return false;
-    };
+    })?;
     history.operations[at].outcome = Outcome::Failed(Error::new(9, "refused"));
-    true
+    Some(())
 }
 
-fn read_old(history: &mut History, rng: &mut SmallRng) -> bool {
+fn read_old(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let appends: Vec<(u64, String)> = history
         .operations
         .iter()
@@ -162,7 +161,7 @@ fn read_old(history: &mut History, rng: &mut SmallRng) -> bool {
 }
 
 /// Read skew: in a read of two lists that both end with the appends of one transaction, reverts one list to its earlier state.
-fn skew(history: &mut History, rng: &mut SmallRng) -> bool {
+fn skew(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let pairs: Vec<Vec<(Bytes, String)>> = history
         .operations
         .iter()
@@ -178,11 +177,7 @@ fn skew(history: &mut History, rng: &mut SmallRng) -> bool {
             _ => false,
         };
         let ends: Vec<(Bytes, String)> = lists(answer)
-            .map(|(key, value)| {
-                let text = String::from_utf8_lossy(value).into_owned();
-                let last = text.rsplit(',').next().unwrap_or_default().to_owned();
-                (key.clone(), last)
-            })
+            .map(|(key, value)| (key.clone(), last_element(value)))
             .collect();
         let both = pairs.iter().any(|pair| {
             pair.iter().filter(|append| ends.contains(append)).count() > 1

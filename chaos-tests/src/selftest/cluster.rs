@@ -19,8 +19,8 @@ mutations! {
     KEYS:
     leaders::CHECKER {
         "two members lead in one term" => two_leaders,
-        "a running member's term goes back while it is watched" => term_back,
-        "a member applies less than it had" => applied_back,
+        "a running member's term goes back while it is watched" => |history, rng| go_back(history, rng, |term, _| *term = 0),
+        "a member applies less than it had" => |history, rng| go_back(history, rng, |_, applied| *applied = 0),
     }
     hashes::CHECKER {
         "members part in their state" => states_part,
@@ -42,7 +42,7 @@ fn any_member(rng: &mut SmallRng) -> Member {
 }
 
 /// Makes a follower also claim leadership of its term, for as long as it keeps applying entries.
-fn two_leaders(history: &mut History, rng: &mut SmallRng) -> bool {
+fn two_leaders(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let mut told: BTreeMap<(u64, bool, Member), BTreeSet<u64>> = BTreeMap::new();
     for step in &history.members {
         if let MemberEvent::Status {
@@ -64,21 +64,16 @@ fn two_leaders(history: &mut History, rng: &mut SmallRng) -> bool {
     let followers = told
         .keys()
         .filter(|(term, leads, follower)| !leads && another_leads(*term, *follower));
-    let Some((of, _, follower)) = followers.choose(rng) else {
-        return false;
-    };
-    for step in history
-        .members
-        .iter_mut()
-        .filter(|step| step.member == *follower)
-    {
+    let (of, _, follower) = followers.choose(rng)?;
+    for step in &mut history.members {
         if let MemberEvent::Status { leads, term, .. } = &mut step.event
+            && step.member == *follower
             && term == of
         {
             *leads = true;
         }
     }
-    true
+    Some(())
 }
 
 /// Changes the term and applied index reported by a member that has already reported some since it started.
@@ -86,7 +81,7 @@ fn go_back(
     history: &mut History,
     rng: &mut SmallRng,
     change: impl FnOnce(&mut u64, &mut u64),
-) -> bool {
+) -> Option<()> {
     let mut told: BTreeMap<Member, usize> = BTreeMap::new();
     let mut later = Vec::new();
     for step in &mut history.members {
@@ -107,15 +102,7 @@ fn go_back(
         }
     }
     let drawn = later.into_iter().choose(rng);
-    drawn.map(|(term, applied)| change(term, applied)).is_some()
-}
-
-fn term_back(history: &mut History, rng: &mut SmallRng) -> bool {
-    go_back(history, rng, |term, _| *term = 0)
-}
-
-fn applied_back(history: &mut History, rng: &mut SmallRng) -> bool {
-    go_back(history, rng, |_, applied| *applied = 0)
+    drawn.map(|(term, applied)| change(term, applied))
 }
 
 /// Picks a member's state hash at an index for which another member also reported one.
@@ -135,10 +122,8 @@ fn compared_hash(history: &History, rng: &mut SmallRng) -> Option<(MemberStep, u
     drawn.map(|(step, index)| (step.clone(), index))
 }
 
-fn states_part(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((parts, from)) = compared_hash(history, rng) else {
-        return false;
-    };
+fn states_part(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (parts, from) = compared_hash(history, rng)?;
     for step in &mut history.members {
         if let MemberEvent::StateHash { index, hash, .. } = &mut step.event
             && step.member == parts.member
@@ -147,19 +132,17 @@ fn states_part(history: &mut History, rng: &mut SmallRng) -> bool {
             *hash ^= 1;
         }
     }
-    true
+    Some(())
 }
 
-fn applied_otherwise(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((mut again, _)) = compared_hash(history, rng) else {
-        return false;
-    };
+fn applied_otherwise(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (mut again, _) = compared_hash(history, rng)?;
     again.at = fault_spans::end(history) + 1;
     if let MemberEvent::StateHash { hash, .. } = &mut again.event {
         *hash ^= 1;
     }
     history.members.push(again);
-    true
+    Some(())
 }
 
 /// Changes a final response of a random member.
@@ -167,7 +150,7 @@ fn change_final(
     history: &mut History,
     rng: &mut SmallRng,
     change: impl Fn(&mut Answer) -> bool,
-) -> bool {
+) -> Option<()> {
     let member = any_member(rng);
     let mut changed = false;
     for op in &mut history.operations {
@@ -178,10 +161,10 @@ fn change_final(
             changed |= change(answer);
         }
     }
-    changed
+    changed.then_some(())
 }
 
-fn keys_part(history: &mut History, rng: &mut SmallRng) -> bool {
+fn keys_part(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_final(history, rng, |answer| match answer {
         Answer::HashKv(answer) => {
             answer.hash ^= 1;
@@ -191,7 +174,7 @@ fn keys_part(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn another_leader(history: &mut History, rng: &mut SmallRng) -> bool {
+fn another_leader(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_final(history, rng, |answer| match answer {
         Answer::Status(status) => {
             status.leader += 1;
@@ -201,16 +184,16 @@ fn another_leader(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn no_leader(history: &mut History, _: &mut SmallRng) -> bool {
+fn no_leader(history: &mut History, _: &mut SmallRng) -> Option<()> {
     for operation in &mut history.operations {
         if let Outcome::Ok(Answer::Status(status)) = &mut operation.outcome {
             status.leader = 0;
         }
     }
-    true
+    Some(())
 }
 
-fn stays_behind(history: &mut History, rng: &mut SmallRng) -> bool {
+fn stays_behind(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_final(history, rng, |answer| match answer {
         Answer::Status(status) => {
             if let Some(header) = &mut status.header {
@@ -222,33 +205,23 @@ fn stays_behind(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn too_late(history: &mut History, rng: &mut SmallRng) -> bool {
+fn too_late(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     const TOO_LONG: Nanos = 60_000_000_000;
     let member = any_member(rng);
-    let mut answers = history
-        .operations
-        .iter_mut()
-        .filter(|op| op.member == member);
-    let Some(first) = answers.next().map(|op| op.called) else {
-        return false;
-    };
-    for op in history
-        .operations
-        .iter_mut()
-        .filter(|op| op.member == member)
-    {
+    let operations = history.operations.iter_mut();
+    let mut served = operations.filter(|op| op.member == member).peekable();
+    let first = served.peek()?.called;
+    for op in served {
         op.returned = first + TOO_LONG;
     }
-    true
+    Some(())
 }
 
-fn hangs(history: &mut History, rng: &mut SmallRng) -> bool {
+fn hangs(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     const SECOND: Nanos = 1_000_000_000;
     let member = any_member(rng);
     let is_put = |op: &&Operation| op.member == member && matches!(op.request, Request::Put(_));
-    let Some(put) = history.operations.iter().find(is_put).cloned() else {
-        return false;
-    };
+    let put = history.operations.iter().find(is_put).cloned()?;
     let (began, last) = (fault_spans::end(history), history.operations.len() as u64);
     history.operations.extend((1..40).map(|number| Operation {
         id: last + number,
@@ -257,10 +230,10 @@ fn hangs(history: &mut History, rng: &mut SmallRng) -> bool {
         outcome: Outcome::Unknown(Error::new(4, "no answer in time")),
         ..put.clone()
     }));
-    true
+    Some(())
 }
 
-fn blind_witness(history: &mut History, rng: &mut SmallRng) -> bool {
+fn blind_witness(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let member = any_member(rng);
     let writes = history.answered().filter_map(|(op, answer)| match answer {
         Answer::Put(_) if op.workload == FINAL => Some(answer.header().revision),
@@ -274,5 +247,5 @@ fn blind_witness(history: &mut History, rng: &mut SmallRng) -> bool {
         };
         step.workload != WITNESS || step.member != member || newest < last
     });
-    true
+    Some(())
 }

@@ -33,8 +33,10 @@ mutations! {
         "a key is left when its lease ends" => leave_key,
         "a lease is renewed after it was revoked" => renew_revoked,
         "a member says too early that a lease is gone" => say_gone,
-        "a member says that less time is left of a lease" => say_less,
-        "a member says that a lease was granted for longer" => say_longer,
+        "a member says that less time is left of a lease" => |history, rng| change_left(history, rng, |answer| answer.ttl = 0),
+        "a member says that a lease was granted for longer" => |history, rng| {
+            change_left(history, rng, |answer| answer.granted_ttl += 1)
+        },
     }
     renewals::CHECKER {
         "a lease expires despite a timely renewal" => refuse_timely_renewal,
@@ -129,10 +131,8 @@ fn given_up(
     prefix: &str,
     wanted: impl Fn(&Operation, &Waiter) -> bool,
 ) -> Option<(usize, Waiter)> {
-    let (lines, timing) = (
-        lines(&event_log::gather(history), prefix),
-        Timing::of(history),
-    );
+    let lines = lines(&event_log::gather(history), prefix);
+    let timing = Timing::of(history);
     let places = lines.values().flat_map(|line| &line.places);
     let left: Vec<&Waiter> = places.filter(|place| place.first.is_none()).collect();
     let waits = history
@@ -175,6 +175,11 @@ fn change_event(
     });
 }
 
+/// Moves the witnesses' event at a revision from a key under `prefix` to an unrelated key.
+fn hide_event(history: &mut History, revision: i64, prefix: &str) {
+    change_event(history, revision, prefix, |kv| kv.key = "other".into());
+}
+
 /// Picks a random event of the witnesses.
 fn draw_event(
     history: &History,
@@ -201,26 +206,22 @@ fn delay(history: &mut History, from: Nanos) {
         later(&mut op.called);
         later(&mut op.returned);
     }
-    history
-        .watches
-        .iter_mut()
-        .for_each(|step| later(&mut step.at));
+    for step in &mut history.watches {
+        later(&mut step.at);
+    }
     for hold in &mut history.holds {
         later(&mut hold.from);
         later(&mut hold.until);
     }
-    history
-        .effects
-        .iter_mut()
-        .for_each(|effect| later(&mut effect.at));
-    history
-        .observed
-        .iter_mut()
-        .for_each(|observed| later(&mut observed.at));
-    history
-        .members
-        .iter_mut()
-        .for_each(|step| later(&mut step.at));
+    for effect in &mut history.effects {
+        later(&mut effect.at);
+    }
+    for observed in &mut history.observed {
+        later(&mut observed.at);
+    }
+    for step in &mut history.members {
+        later(&mut step.at);
+    }
 }
 
 /// Delays a revision and all later ones, and adds a read just before it that does not see it yet.
@@ -259,44 +260,40 @@ fn repeat(history: &mut History, at: usize) {
 
 // Leases.
 
-fn end_early(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((lease, revision)) = expired(history, rng, 1) else {
-        return false;
-    };
+fn end_early(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (lease, revision) = expired(history, rng, 1)?;
     let known = Timing::of(history).known(revision);
-    let promise = history.operations.iter_mut().rfind(|op| match &op.outcome {
-        Outcome::Ok(Answer::LeaseGrant(granted)) => granted.id == lease,
-        Outcome::Ok(Answer::LeaseKeepAlive(renewed)) => renewed.id == lease && renewed.ttl > 0,
-        _ => false,
-    });
-    let Some(promise) = promise else { return false };
+    let promise = history
+        .operations
+        .iter_mut()
+        .rfind(|op| match &op.outcome {
+            Outcome::Ok(Answer::LeaseGrant(granted)) => granted.id == lease,
+            Outcome::Ok(Answer::LeaseKeepAlive(renewed)) => renewed.id == lease && renewed.ttl > 0,
+            _ => false,
+        })?;
     promise.called = known - 300_000_000;
     promise.returned = known - 299_000_000;
-    true
+    Some(())
 }
 
-fn end_late(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((_, revision)) = expired(history, rng, 1) else {
-        return false;
-    };
+fn end_late(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (_, revision) = expired(history, rng, 1)?;
     delay_revision(history, revision);
-    true
+    Some(())
 }
 
-fn leave_key(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((_, revision)) = expired(history, rng, 2) else {
-        return false;
-    };
+fn leave_key(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (_, revision) = expired(history, rng, 2)?;
     change_events(history, |events| {
         let of_it = |event: &Event| revision_of(event) == revision && event.r#type != 0;
         if let Some(first) = events.iter().position(of_it) {
             events.remove(first);
         }
     });
-    true
+    Some(())
 }
 
-fn renew_revoked(history: &mut History, rng: &mut SmallRng) -> bool {
+fn renew_revoked(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let accounts = accounts(history);
     change_answer(history, rng, |op, answer| match answer {
         Answer::LeaseKeepAlive(answer) if answer.ttl == 0 => {
@@ -319,7 +316,7 @@ fn renew_revoked(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn refuse_timely_renewal(history: &mut History, rng: &mut SmallRng) -> bool {
+fn refuse_timely_renewal(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     // Faults and leader changes would excuse the expiry.
     history.faults.clear();
     history.members.clear();
@@ -344,7 +341,7 @@ fn refuse_timely_renewal(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn say_gone(history: &mut History, rng: &mut SmallRng) -> bool {
+fn say_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_left(history, rng, |answer| {
         answer.ttl = -1;
         answer.granted_ttl = 0;
@@ -356,7 +353,7 @@ fn change_left(
     history: &mut History,
     rng: &mut SmallRng,
     change: impl Fn(&mut pb::LeaseTimeToLiveResponse),
-) -> bool {
+) -> Option<()> {
     const SECOND: Nanos = 1_000_000_000;
     let accounts = accounts(history);
     change_answer(history, rng, |op, answer| match answer {
@@ -376,26 +373,14 @@ fn change_left(
     })
 }
 
-fn say_less(history: &mut History, rng: &mut SmallRng) -> bool {
-    change_left(history, rng, |answer| answer.ttl = 0)
-}
-
-fn say_longer(history: &mut History, rng: &mut SmallRng) -> bool {
-    change_left(history, rng, |answer| answer.granted_ttl += 1)
-}
-
-fn grant_twice(history: &mut History, rng: &mut SmallRng) -> bool {
+fn grant_twice(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let is_grant = |op: &Operation| matches!(op.outcome, Outcome::Ok(Answer::LeaseGrant(_)));
-    match draw(history, rng, is_grant) {
-        Some(at) => {
-            repeat(history, at);
-            true
-        }
-        None => false,
-    }
+    let at = draw(history, rng, is_grant)?;
+    repeat(history, at);
+    Some(())
 }
 
-fn list_less(history: &mut History, rng: &mut SmallRng) -> bool {
+fn list_less(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let accounts = accounts(history);
     let started: Vec<(u64, Nanos)> = history
         .members
@@ -427,18 +412,16 @@ fn list_less(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn put_under_ended(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((lease, _)) = expired(history, rng, 1) else {
-        return false;
-    };
+fn put_under_ended(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (lease, _) = expired(history, rng, 1)?;
     add_revision(history, |draft| {
         draft.set(&Bytes::from_static(b"lease/late"), "late".into(), lease);
     });
-    true
+    Some(())
 }
 
 /// Reports to a waiter that its lease has expired, although the lease is alive.
-fn take_place(history: &mut History, rng: &mut SmallRng) -> bool {
+fn take_place(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let (accounts, timing) = (accounts(history), Timing::of(history));
     let wanted = |op: &Operation, place: &Waiter| {
         let gone = timing.known(place.end.unwrap_or(i64::MAX));
@@ -448,12 +431,10 @@ fn take_place(history: &mut History, rng: &mut SmallRng) -> bool {
                 && revoked.any(|r| r.acknowledged.is_some() && r.called > gone.max(op.returned))
         })
     };
-    let Some((at, _)) = given_up(history, rng, workload::lock::LINES, wanted) else {
-        return false;
-    };
+    let (at, _) = given_up(history, rng, workload::lock::LINES, wanted)?;
     let told = Error::new(2, "mutex: session is expired");
     history.operations[at].outcome = Outcome::Unknown(told);
-    true
+    Some(())
 }
 
 // Locks.
@@ -475,23 +456,19 @@ fn successive_holds(history: &History, rng: &mut SmallRng) -> Option<(usize, usi
     pairs.choose(rng)
 }
 
-fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((first, next)) = successive_holds(history, rng) else {
-        return false;
-    };
+fn hold_both(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (first, next) = successive_holds(history, rng)?;
     history.holds[first].until = history.holds[next].from + 1;
-    true
+    Some(())
 }
 
-fn token_back(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((first, next)) = successive_holds(history, rng) else {
-        return false;
-    };
+fn token_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (first, next) = successive_holds(history, rng)?;
     history.holds[next].token = history.holds[first].token - 1;
-    true
+    Some(())
 }
 
-fn answer_gone(history: &mut History, rng: &mut SmallRng) -> bool {
+fn answer_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let end = event_log::gather(history).end();
     change_answer(history, rng, |_, answer| match answer {
         Answer::Lock(answer) => answer
@@ -503,7 +480,7 @@ fn answer_gone(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn answer_out_of_turn(history: &mut History, rng: &mut SmallRng) -> bool {
+fn answer_out_of_turn(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let answered: BTreeSet<Bytes> = history
         .answered()
         .filter_map(|(_, answer)| match answer {
@@ -511,9 +488,7 @@ fn answer_out_of_turn(history: &mut History, rng: &mut SmallRng) -> bool {
             _ => None,
         })
         .collect();
-    let Some(waited) = waited(history, rng, |place| answered.contains(&place.key)) else {
-        return false;
-    };
+    let waited = waited(history, rng, |place| answered.contains(&place.key))?;
     change_answer(history, rng, |_, answer| match answer {
         Answer::Lock(answer) if answer.key == waited.key => answer
             .header
@@ -524,7 +499,7 @@ fn answer_out_of_turn(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn answer_other(history: &mut History, rng: &mut SmallRng) -> bool {
+fn answer_other(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |op, answer| match (&op.request, answer) {
         (Request::Lock(request), Answer::Lock(answer)) => {
             answer.key = place(&request.name, request.lease + 1);
@@ -534,40 +509,33 @@ fn answer_other(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn write_late(history: &mut History, rng: &mut SmallRng) -> bool {
+fn write_late(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let prefix = workload::lock::RECORDS;
     let token = |kv: &KeyValue| {
         let mut parts = kv.value.split(|byte| *byte == b'/');
         parts.next().map(<[u8]>::to_vec)
     };
-    let Some(new) = draw_put(history, rng, prefix) else {
-        return false;
-    };
+    let new = draw_put(history, rng, prefix)?;
     let old = draw_event(history, rng, |_, kv| {
         kv.key == new.key && kv.mod_revision < new.mod_revision && token(kv) != token(&new)
-    });
-    let Some(old) = old else { return false };
+    })?;
     change_event(history, new.mod_revision, prefix, |kv| {
         kv.value = old.value.clone()
     });
-    true
+    Some(())
 }
 
-fn lose_update(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_update(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let fenced = history
         .effects
         .iter_mut()
         .filter(|effect| effect.fenced && effect.accepted);
-    match fenced.choose(rng) {
-        Some(effect) => {
-            effect.found += 1;
-            true
-        }
-        None => false,
-    }
+    let effect = fenced.choose(rng)?;
+    effect.found += 1;
+    Some(())
 }
 
-fn lose_hold(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_hold(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let (deleters, timing) = (Deleters::of(history), Timing::of(history));
     let gathered = event_log::gather(history);
     let lines = lines(&gathered, workload::lock::LINES);
@@ -583,42 +551,32 @@ fn lose_hold(history: &mut History, rng: &mut SmallRng) -> bool {
     let lost = history.holds.iter_mut().filter(|hold| {
         hold.end == HoldEnd::Lost && hold.from < hold.until && ended.contains(&hold.token)
     });
-    match lost.choose(rng) {
-        Some(hold) => {
-            hold.until += nanos(LONG);
-            true
-        }
-        None => false,
-    }
+    let hold = lost.choose(rng)?;
+    hold.until += nanos(LONG);
+    Some(())
 }
 
 // Waiters.
 
-fn serve_early(history: &mut History, rng: &mut SmallRng) -> bool {
+fn serve_early(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let held: BTreeSet<i64> = history.holds.iter().map(|hold| hold.token).collect();
-    let Some(waited) = waited(history, rng, |place| held.contains(&place.token)) else {
-        return false;
-    };
+    let waited = waited(history, rng, |place| held.contains(&place.token))?;
     let early = Timing::of(history).not_before(waited.first.unwrap_or_default()) - 1;
     let mut holds = history.holds.iter_mut();
     let hold = holds.find(|hold| hold.token == waited.token);
-    hold.map(|hold| hold.from = early).is_some()
+    hold.map(|hold| hold.from = early)
 }
 
-fn hold_nothing(history: &mut History, rng: &mut SmallRng) -> bool {
+fn hold_nothing(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let holds = history.holds.iter_mut();
     let of_lines =
         holds.filter(|hold| hold.workload != workload::queue::QUEUE && hold.from < hold.until);
-    match of_lines.choose(rng) {
-        Some(hold) => {
-            hold.token += 1;
-            true
-        }
-        None => false,
-    }
+    let hold = of_lines.choose(rng)?;
+    hold.token += 1;
+    Some(())
 }
 
-fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> bool {
+fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let timing = Timing::of(history);
     let first = |place: &Waiter| timing.known(place.first.unwrap_or_default());
     // The waiter's key must still exist when others are served afterwards.
@@ -633,52 +591,44 @@ fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> bool {
                     && timing.is_calm(first, op.returned)
             })
     };
-    let Some(waited) = waited(history, rng, is_told) else {
-        return false;
-    };
+    let waited = waited(history, rng, is_told)?;
     delay(history, first(&waited) + 1);
-    true
+    Some(())
 }
 
-fn keep_given_up(history: &mut History, rng: &mut SmallRng) -> bool {
+fn keep_given_up(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let timing = Timing::of(history);
     let is_calm = |op: &Operation, place: &Waiter| {
         place.end.is_some_and(|end| timing.known(end) > op.returned)
             && timing.is_calm(op.called, op.returned + nanos(LONG))
     };
-    let Some((_, place)) = given_up(history, rng, workload::lock::LINES, is_calm) else {
-        return false;
-    };
+    let (_, place) = given_up(history, rng, workload::lock::LINES, is_calm)?;
     delay_revision(history, place.end.unwrap_or_default());
-    true
+    Some(())
 }
 
-fn haunt(history: &mut History, rng: &mut SmallRng) -> bool {
+fn haunt(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let (creators, timing) = (Creators::of(history), Timing::of(history));
     let next = event_log::gather(history).end() + 1;
     let unlocked = |op: &Operation| {
         matches!(&op.request, Request::Unlock(unlock) if !creators.may_have(&unlock.key, next, &timing))
             && matches!(op.outcome, Outcome::Ok(_))
     };
-    let Some(at) = draw(history, rng, unlocked) else {
-        return false;
-    };
+    let at = draw(history, rng, unlocked)?;
     let Request::Unlock(request) = history.operations[at].request.clone() else {
-        return false;
+        return None;
     };
     add_revision(history, |draft| {
         draft.set(&request.key, Bytes::new(), 0);
     });
-    true
+    Some(())
 }
 
 // Elections.
 
-fn win_gone(history: &mut History, rng: &mut SmallRng) -> bool {
+fn win_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let prefix = workload::election::LINES;
-    let Some((at, place)) = given_up(history, rng, prefix, |_, _| true) else {
-        return false;
-    };
+    let (at, place) = given_up(history, rng, prefix, |_, _| true)?;
     let leader = elections::LeaderKey {
         key: place.key,
         rev: place.token,
@@ -689,37 +639,33 @@ fn win_gone(history: &mut History, rng: &mut SmallRng) -> bool {
         leader: Some(leader),
         ..Default::default()
     }));
-    true
+    Some(())
 }
 
-fn hear_deposed(history: &mut History, rng: &mut SmallRng) -> bool {
+fn hear_deposed(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let refused = |op: &Operation| {
         matches!(op.request, Request::Proclaim(_)) && matches!(op.outcome, Outcome::Unknown(_))
     };
-    let Some(at) = draw(history, rng, refused) else {
-        return false;
-    };
+    let at = draw(history, rng, refused)?;
     let Request::Proclaim(request) = history.operations[at].request.clone() else {
-        return false;
+        return None;
     };
     let leader = request.leader.unwrap_or_default();
     add_revision(history, |draft| {
         draft.set(&leader.key, request.value, leader.lease);
     });
-    true
+    Some(())
 }
 
-fn lose_proclamation(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_proclamation(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let accepted = |op: &Operation| {
         matches!(op.request, Request::Proclaim(_)) && matches!(op.outcome, Outcome::Ok(_))
     };
-    let Some(at) = draw(history, rng, accepted) else {
-        return false;
-    };
+    let at = draw(history, rng, accepted)?;
     if let Request::Proclaim(request) = &mut history.operations[at].request {
         request.value = "p/never".into();
     }
-    true
+    Some(())
 }
 
 /// Picks an observer's notification between two other leaders.
@@ -736,49 +682,35 @@ fn told_between(history: &History, rng: &mut SmallRng) -> Option<usize> {
     inner.choose(rng)
 }
 
-fn skip_leader(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = told_between(history, rng) else {
-        return false;
-    };
+fn skip_leader(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = told_between(history, rng)?;
     let skipped = history.observed[at].clone();
     history
         .observed
         .retain(|told| told.observer != skipped.observer || told.token != skipped.token);
-    true
+    Some(())
 }
 
-fn skip_proclamation(history: &mut History, rng: &mut SmallRng) -> bool {
-    match told_between(history, rng) {
-        Some(at) => {
-            history.observed.remove(at);
-            true
-        }
-        None => false,
-    }
+fn skip_proclamation(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = told_between(history, rng)?;
+    history.observed.remove(at);
+    Some(())
 }
 
-fn tell_twice(history: &mut History, rng: &mut SmallRng) -> bool {
-    match told_between(history, rng) {
-        Some(at) => {
-            let again = history.observed[at].clone();
-            history.observed.insert(at, again);
-            true
-        }
-        None => false,
-    }
+fn tell_twice(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = told_between(history, rng)?;
+    let again = history.observed[at].clone();
+    history.observed.insert(at, again);
+    Some(())
 }
 
-fn tell_invented(history: &mut History, rng: &mut SmallRng) -> bool {
-    match history.observed.iter_mut().choose(rng) {
-        Some(told) => {
-            told.token += 1;
-            true
-        }
-        None => false,
-    }
+fn tell_invented(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let told = history.observed.iter_mut().choose(rng)?;
+    told.token += 1;
+    Some(())
 }
 
-fn say_other_leads(history: &mut History, rng: &mut SmallRng) -> bool {
+fn say_other_leads(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |_, answer| match answer {
         Answer::Leader(answer) => {
             if let Some(kv) = &mut answer.kv {
@@ -793,7 +725,7 @@ fn say_other_leads(history: &mut History, rng: &mut SmallRng) -> bool {
 // Queues.
 
 /// Keeps a claim that ended with its worker's lease, so that the job is claimed twice.
-fn claim_twice(history: &mut History, rng: &mut SmallRng) -> bool {
+fn claim_twice(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let prefix = workload::queue::CLAIMS;
     let gathered = event_log::gather(history);
     let events = || gathered.revisions.iter().flat_map(|seen| &seen.events);
@@ -806,21 +738,17 @@ fn claim_twice(history: &mut History, rng: &mut SmallRng) -> bool {
     };
     let died = draw_event(history, rng, |event, kv| {
         event.r#type != 0 && kv.key.starts_with(prefix.as_bytes()) && again(kv)
-    });
-    let Some(died) = died else { return false };
+    })?;
     let key = String::from_utf8_lossy(&died.key);
-    change_event(history, died.mod_revision, &key, |kv| {
-        kv.key = "other".into()
-    });
-    true
+    hide_event(history, died.mod_revision, &key);
+    Some(())
 }
 
-fn lose_job(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_job(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let jobs = workload::queue::JOBS.as_bytes();
     let done = draw_event(history, rng, |event, kv| {
         event.r#type != 0 && kv.key.starts_with(jobs)
-    });
-    let Some(done) = done else { return false };
+    })?;
     let claims = workload::queue::CLAIMS.as_bytes();
     change_events(history, |events| {
         events.retain(|event| {
@@ -829,7 +757,7 @@ fn lose_job(history: &mut History, rng: &mut SmallRng) -> bool {
                 || !key.is_some_and(|key| key.starts_with(claims))
         });
     });
-    true
+    Some(())
 }
 
 /// Picks a put of a key under a prefix.
@@ -839,18 +767,14 @@ fn draw_put(history: &History, rng: &mut SmallRng, prefix: &str) -> Option<KeyVa
     })
 }
 
-fn lose_enqueued(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_enqueued(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let prefix = workload::queue::JOBS;
-    let Some(put) = draw_put(history, rng, prefix) else {
-        return false;
-    };
-    change_event(history, put.mod_revision, prefix, |kv| {
-        kv.key = "other".into()
-    });
-    true
+    let put = draw_put(history, rng, prefix)?;
+    hide_event(history, put.mod_revision, prefix);
+    Some(())
 }
 
-fn lose_claim(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_claim(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let prefix = workload::queue::CLAIMS;
     let acknowledged: BTreeSet<i64> = history
         .answered()
@@ -861,36 +785,27 @@ fn lose_claim(history: &mut History, rng: &mut SmallRng) -> bool {
         event.r#type == 0
             && kv.key.starts_with(prefix.as_bytes())
             && acknowledged.contains(&kv.mod_revision)
-    });
-    let Some(put) = put else { return false };
-    change_event(history, put.mod_revision, prefix, |kv| {
-        kv.key = "other".into()
-    });
-    true
+    })?;
+    hide_event(history, put.mod_revision, prefix);
+    Some(())
 }
 
-fn do_twice(history: &mut History, rng: &mut SmallRng) -> bool {
+fn do_twice(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let jobs = workload::queue::JOBS.as_bytes();
     let is_ack = |op: &Operation| {
         let mut deletions = effects::writes_of(&op.request).deletions.into_iter();
         deletions.any(|deletion| deletion.key.starts_with(jobs))
             && matches!(&op.outcome, Outcome::Ok(Answer::Txn(answer)) if answer.succeeded)
     };
-    match draw(history, rng, is_ack) {
-        Some(at) => {
-            repeat(history, at);
-            true
-        }
-        None => false,
-    }
+    let at = draw(history, rng, is_ack)?;
+    repeat(history, at);
+    Some(())
 }
 
 /// Swaps two claims of a queue whose jobs were both available at the first claim.
-fn claim_worse(history: &mut History, rng: &mut SmallRng) -> bool {
+fn claim_worse(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let (jobs, claims) = (workload::queue::JOBS, workload::queue::CLAIMS);
-    let Some(first) = draw_put(history, rng, claims) else {
-        return false;
-    };
+    let first = draw_put(history, rng, claims)?;
     let job = |claim: &[u8]| [jobs.as_bytes(), &claim[claims.len()..]].concat();
     let queue = |claim: &[u8]| claim.split(|byte| *byte == b'/').nth(2).map(<[u8]>::to_vec);
     let model = model(history);
@@ -901,15 +816,14 @@ fn claim_worse(history: &mut History, rng: &mut SmallRng) -> bool {
             && kv.mod_revision > first.mod_revision
             && kv.key != first.key
             && model.get(&job(&kv.key), first.mod_revision).is_some()
-    });
-    let Some(next) = next else { return false };
+    })?;
     change_event(history, first.mod_revision, claims, |kv| {
         kv.key = next.key.clone()
     });
     change_event(history, next.mod_revision, claims, |kv| {
         kv.key = first.key.clone()
     });
-    true
+    Some(())
 }
 
 // Barriers.
@@ -921,13 +835,12 @@ fn passes_early(
     prefix: &str,
     part: &str,
     until: impl Fn(&str) -> String,
-) -> bool {
+) -> Option<()> {
     let passed = draw_event(history, rng, |event, kv| {
         event.r#type == 0
             && kv.key.starts_with(prefix.as_bytes())
             && String::from_utf8_lossy(&kv.key).contains(part)
-    });
-    let Some(passed) = passed else { return false };
+    })?;
     let key = String::from_utf8_lossy(&passed.key[prefix.len()..]).into_owned();
     let until = until(key.split('/').next().unwrap_or_default());
     let gathered = event_log::gather(history);
@@ -936,16 +849,14 @@ fn passes_early(
         let key = event.kv.as_ref().map(|kv| &kv.key);
         key.is_some_and(|key| key.starts_with(until.as_bytes()))
     });
-    let Some(came) = came.map(revision_of) else {
-        return false;
-    };
+    let came = came.map(revision_of)?;
     change_event(history, passed.mod_revision, prefix, |kv| {
         kv.value = came.to_string().into();
     });
-    true
+    Some(())
 }
 
-fn pass_early(history: &mut History, rng: &mut SmallRng) -> bool {
+fn pass_early(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let gate = |number: &str| format!("{}{number}", workload::barrier::GATES);
     passes_early(history, rng, workload::barrier::PASSED, "/", gate)
 }
@@ -954,17 +865,18 @@ fn members(place: &str) -> String {
     format!("{}{place}/m/", workload::barrier::DOUBLES)
 }
 
-fn enter_early(history: &mut History, rng: &mut SmallRng) -> bool {
+fn enter_early(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     passes_early(history, rng, workload::barrier::DOUBLES, "/in/", members)
 }
 
-fn leave_early(history: &mut History, rng: &mut SmallRng) -> bool {
+fn leave_early(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     passes_early(history, rng, workload::barrier::DOUBLES, "/out/", members)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::testing::operation;
     use crate::seed;
     use crate::selftest::COORDINATION;
 
@@ -981,20 +893,14 @@ mod tests {
             .observed
             .retain(|told| told.observer != missed.observer || !is_missed(told.token));
         let mut found = |revision| {
-            history.operations.push(Operation {
-                id: 0,
-                workload: "maintenance".into(),
-                client: 0,
-                member: 1,
-                called: 0,
-                returned: 1,
-                request: pb::CompactionRequest {
-                    revision,
-                    ..Default::default()
-                }
-                .into(),
-                outcome: Outcome::Unknown(Error::new(1, "lost")),
-            });
+            let request = pb::CompactionRequest {
+                revision,
+                ..Default::default()
+            };
+            let lost = Outcome::Unknown(Error::new(1, "lost"));
+            history
+                .operations
+                .push(operation("maintenance", 0, 0..1, request, lost));
             election::judge(&history, false).violations.len()
         };
         assert_eq!(

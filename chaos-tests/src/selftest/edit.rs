@@ -25,18 +25,17 @@ pub fn change_answer(
     history: &mut History,
     rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &mut Answer) -> bool,
-) -> bool {
-    let Some(first) = draw(history, rng, |_| true) else {
-        return false;
-    };
+) -> Option<()> {
+    let first = draw(history, rng, |_| true)?;
     let (before, after) = history.operations.split_at_mut(first);
-    after.iter_mut().chain(before).any(|operation| {
+    let changed = after.iter_mut().chain(before).any(|operation| {
         let seen = operation.clone();
         match &mut operation.outcome {
             Outcome::Ok(answer) => change(&seen, answer),
             Outcome::Failed(_) | Outcome::Unknown(_) => false,
         }
-    })
+    });
+    changed.then_some(())
 }
 
 /// Builds the model from the witnesses' events.

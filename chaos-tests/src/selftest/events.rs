@@ -43,22 +43,20 @@ fn several(history: &History, rng: &mut SmallRng) -> Option<i64> {
     acknowledged.choose(rng)
 }
 
-fn lose_revision(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_revision(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let end = model(history).revision();
     if end < 4 {
-        return false;
+        return None;
     }
     let lost = rng.random_range(3..end);
     change_events(history, |events| {
         events.retain(|event| revision_of(event) != lost);
     });
-    true
+    Some(())
 }
 
-fn tear_at_one(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(torn) = several(history, rng) else {
-        return false;
-    };
+fn tear_at_one(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let torn = several(history, rng)?;
     let mut done = false;
     change_events(history, |events| {
         let last = events.iter().rposition(|event| revision_of(event) == torn);
@@ -69,25 +67,21 @@ fn tear_at_one(history: &mut History, rng: &mut SmallRng) -> bool {
             done = true;
         }
     });
-    done
+    done.then_some(())
 }
 
-fn tear_everywhere(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(torn) = several(history, rng) else {
-        return false;
-    };
+fn tear_everywhere(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let torn = several(history, rng)?;
     change_events(history, |events| {
         if let Some(last) = events.iter().rposition(|event| revision_of(event) == torn) {
             events.remove(last);
         }
     });
-    true
+    Some(())
 }
 
-fn reorder(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(revision) = several(history, rng) else {
-        return false;
-    };
+fn reorder(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let revision = several(history, rng)?;
     change_events(history, |events| {
         let first = events
             .iter()
@@ -96,7 +90,7 @@ fn reorder(history: &mut History, rng: &mut SmallRng) -> bool {
             events.swap(first, first + 1);
         }
     });
-    true
+    Some(())
 }
 
 /// Picks a revision that begins with a put.
@@ -107,10 +101,8 @@ fn put(history: &History, rng: &mut SmallRng) -> Option<i64> {
         .choose(rng)
 }
 
-fn other_value(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(revision) = put(history, rng) else {
-        return false;
-    };
+fn other_value(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let revision = put(history, rng)?;
     let mut done = false;
     change_events(history, |events| {
         let event = events
@@ -123,13 +115,11 @@ fn other_value(history: &mut History, rng: &mut SmallRng) -> bool {
             done = true;
         }
     });
-    done
+    done.then_some(())
 }
 
-fn miscount_versions(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(revision) = put(history, rng) else {
-        return false;
-    };
+fn miscount_versions(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let revision = put(history, rng)?;
     change_events(history, |events| {
         let event = events
             .iter_mut()
@@ -138,13 +128,11 @@ fn miscount_versions(history: &mut History, rng: &mut SmallRng) -> bool {
             kv.version += 1;
         }
     });
-    true
+    Some(())
 }
 
-fn wrong_event_before(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(revision) = put(history, rng) else {
-        return false;
-    };
+fn wrong_event_before(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let revision = put(history, rng)?;
     let mut done = false;
     change_events(history, |events| {
         for event in events {
@@ -157,20 +145,17 @@ fn wrong_event_before(history: &mut History, rng: &mut SmallRng) -> bool {
             }
         }
     });
-    done
+    done.then_some(())
 }
 
-fn forget_write(history: &mut History, rng: &mut SmallRng) -> bool {
+fn forget_write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let end = model(history).revision();
-    let forgotten = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         matches!(&operation.outcome, Outcome::Ok(Answer::Put(answer))
             if answer.header.unwrap_or_default().revision < end)
-    });
-    let Some(at) = forgotten else {
-        return false;
-    };
+    })?;
     let Outcome::Ok(answer) = &history.operations[at].outcome else {
-        return false;
+        return None;
     };
     let forgotten = answer.header().revision;
     change_events(history, |events| {
@@ -181,7 +166,7 @@ fn forget_write(history: &mut History, rng: &mut SmallRng) -> bool {
             }
         }
     });
-    true
+    Some(())
 }
 
 /// Duplicates a random put for which `wanted` holds.
@@ -189,7 +174,7 @@ fn repeat(
     history: &mut History,
     rng: &mut SmallRng,
     wanted: impl Fn(&Outcome, bool) -> bool,
-) -> bool {
+) -> Option<()> {
     let model = model(history);
     let values: Vec<Bytes> = (2..=model.revision())
         .flat_map(|revision| model.changes(revision))
@@ -198,41 +183,38 @@ fn repeat(
             Change::Delete(_) => None,
         })
         .collect();
-    let drawn = draw(history, rng, |operation| match &operation.request {
+    let at = draw(history, rng, |operation| match &operation.request {
         Request::Put(put) if !put.ignore_value => {
             wanted(&operation.outcome, values.contains(&put.value))
         }
         _ => false,
-    });
-    let Some(at) = drawn else {
-        return false;
-    };
+    })?;
     let Request::Put(put) = history.operations[at].request.clone() else {
-        return false;
+        return None;
     };
     add_revision(history, |draft| {
         draft.set(&put.key, put.value, put.lease);
     });
-    true
+    Some(())
 }
 
-fn repeat_acknowledged(history: &mut History, rng: &mut SmallRng) -> bool {
+fn repeat_acknowledged(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     repeat(history, rng, |outcome, _| matches!(outcome, Outcome::Ok(_)))
 }
 
-fn repeat_unknown(history: &mut History, rng: &mut SmallRng) -> bool {
+fn repeat_unknown(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     repeat(history, rng, |outcome, happened| {
         matches!(outcome, Outcome::Unknown(_)) && happened
     })
 }
 
-fn do_refused(history: &mut History, rng: &mut SmallRng) -> bool {
+fn do_refused(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     repeat(history, rng, |outcome, _| {
         matches!(outcome, Outcome::Failed(_))
     })
 }
 
-fn happen_too_early(history: &mut History, rng: &mut SmallRng) -> bool {
+fn happen_too_early(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let model = model(history);
     let known = KnownRevisions::of(history);
     let mut happened = Vec::new();
@@ -247,20 +229,15 @@ fn happen_too_early(history: &mut History, rng: &mut SmallRng) -> bool {
         Request::Put(put) => happened.iter().find(|(value, _)| *value == put.value),
         _ => None,
     };
-    let drawn = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         matches!(operation.outcome, Outcome::Unknown(_)) && made(operation).is_some()
-    });
-    let Some(at) = drawn else {
-        return false;
-    };
-    let Some((_, made)) = made(&history.operations[at]) else {
-        return false;
-    };
+    })?;
+    let (_, made) = made(&history.operations[at])?;
     history.operations[at].called = made + 1;
-    true
+    Some(())
 }
 
-fn invent(history: &mut History, _: &mut SmallRng) -> bool {
+fn invent(history: &mut History, _: &mut SmallRng) -> Option<()> {
     add_revision(history, |draft| {
         draft.set(
             &Bytes::from_static(b"register/x"),
@@ -268,10 +245,10 @@ fn invent(history: &mut History, _: &mut SmallRng) -> bool {
             0,
         );
     });
-    true
+    Some(())
 }
 
-fn leave_leased(history: &mut History, rng: &mut SmallRng) -> bool {
+fn leave_leased(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let model = model(history);
     let end = (2..=model.revision())
         .filter(|revision| {
@@ -281,14 +258,11 @@ fn leave_leased(history: &mut History, rng: &mut SmallRng) -> bool {
             };
             changes.len() > 1 && changes.iter().all(goes)
         })
-        .choose(rng);
-    let Some(end) = end else {
-        return false;
-    };
+        .choose(rng)?;
     change_events(history, |events| {
         if let Some(first) = events.iter().position(|event| revision_of(event) == end) {
             events.remove(first);
         }
     });
-    true
+    Some(())
 }

@@ -39,7 +39,15 @@ fn changed_before<'a>(
     before.map(|(op, answer)| (&op.request, answer))
 }
 
-fn forget(history: &mut History, rng: &mut SmallRng) -> bool {
+/// Returns the first member whose removal was acknowledged before an operation was invoked.
+fn removed_before(history: &History, operation: &Operation) -> Option<u64> {
+    changed_before(history, operation).find_map(|(request, _)| match request {
+        Request::MemberRemove(removed) => Some(removed.id),
+        _ => None,
+    })
+}
+
+fn forget(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let before = history.clone();
     change_answer(history, rng, |operation, answer| {
         let removals = before.operations.iter().filter_map(|op| match op.request {
@@ -60,15 +68,11 @@ fn forget(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn come_back(history: &mut History, rng: &mut SmallRng) -> bool {
+fn come_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let before = history.clone();
     change_answer(history, rng, |operation, answer| {
-        let mut removed =
-            changed_before(&before, operation).filter_map(|(request, _)| match request {
-                Request::MemberRemove(removed) => Some(removed.id),
-                _ => None,
-            });
-        let (Some(members), Some(id)) = (listed(answer), removed.next()) else {
+        let removed = removed_before(&before, operation);
+        let (Some(members), Some(id)) = (listed(answer), removed) else {
             return false;
         };
         members.push(pb::Member {
@@ -79,7 +83,7 @@ fn come_back(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn appear(history: &mut History, rng: &mut SmallRng) -> bool {
+fn appear(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |_, answer| {
         let stranger = pb::Member {
             id: 0xbad,
@@ -91,25 +95,21 @@ fn appear(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn lose_vote(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_vote(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |_, answer| {
         let member = listed(answer).and_then(|members| members.iter_mut().find(|m| !m.is_learner));
         member.map(|member| member.is_learner = true).is_some()
     })
 }
 
-fn reuse_id(history: &mut History, rng: &mut SmallRng) -> bool {
+fn reuse_id(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let before = history.clone();
     change_answer(history, rng, |operation, answer| {
         let Answer::MemberAdd(added) = answer else {
             return false;
         };
-        let mut removed =
-            changed_before(&before, operation).filter_map(|(request, _)| match request {
-                Request::MemberRemove(removed) => Some(removed.id),
-                _ => None,
-            });
-        let (Some(member), Some(id)) = (&mut added.member, removed.next()) else {
+        let removed = removed_before(&before, operation);
+        let (Some(member), Some(id)) = (&mut added.member, removed) else {
             return false;
         };
         member.id = id;
@@ -144,13 +144,11 @@ fn ended(history: &History, rng: &mut SmallRng) -> Option<(usize, usize, usize)>
     found.choose(rng)
 }
 
-fn serve(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some((removal, end, _)) = ended(history, rng) else {
-        return false;
-    };
+fn serve(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let (removal, end, _) = ended(history, rng)?;
     let Request::MemberRemove(pb::MemberRemoveRequest { id }) = history.operations[removal].request
     else {
-        return false;
+        return None;
     };
     history.members[end].event = MemberEvent::Started { pid: 99 };
     let since = history.members[end].at;
@@ -160,20 +158,18 @@ fn serve(history: &mut History, rng: &mut SmallRng) -> bool {
     let Some(Outcome::Ok(Answer::Range(answer))) =
         later.map(|at| &mut history.operations[at].outcome)
     else {
-        return false;
+        return None;
     };
     answer.header.get_or_insert_default().member_id = id;
-    true
+    Some(())
 }
 
-fn go_on(history: &mut History, rng: &mut SmallRng) -> bool {
+fn go_on(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     const LONG: Nanos = 11_000_000_000;
-    let Some((_, end, join)) = ended(history, rng) else {
-        return false;
-    };
+    let (_, end, join) = ended(history, rng)?;
     // Faults would excuse the violation.
     history.faults.clear();
     history.members[end].at += LONG;
     history.members[join].at += LONG;
-    true
+    Some(())
 }

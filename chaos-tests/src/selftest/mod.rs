@@ -72,45 +72,38 @@ impl Baseline {
     }
 }
 
+/// Embeds the plan and the history of a recorded run, and parses them on first use.
+macro_rules! baseline {
+    ($run:literal) => {
+        LazyLock::new(|| {
+            let plan = include_str!(concat!($run, ".json"));
+            Baseline::read(plan, include_bytes!(concat!($run, ".jsonl.gz")))
+        })
+    };
+}
+
 /// Reads, writes, watches and compactions, with leader failures and lost responses.
-pub static KEYS: LazyLock<Baseline> =
-    LazyLock::new(|| Baseline::read(include_str!("keys.json"), include_bytes!("keys.jsonl.gz")));
+pub static KEYS: LazyLock<Baseline> = baseline!("keys");
 
 /// Leases, locks, elections, queues and barriers.
-pub static COORDINATION: LazyLock<Baseline> = LazyLock::new(|| {
-    Baseline::read(
-        include_str!("coordination.json"),
-        include_bytes!("coordination.jsonl.gz"),
-    )
-});
+pub static COORDINATION: LazyLock<Baseline> = baseline!("coordination");
 
 /// Users whose permissions change.
-pub static ROLES: LazyLock<Baseline> =
-    LazyLock::new(|| Baseline::read(include_str!("roles.json"), include_bytes!("roles.jsonl.gz")));
+pub static ROLES: LazyLock<Baseline> = baseline!("roles");
 
 /// Membership changes.
-pub static MEMBERS: LazyLock<Baseline> = LazyLock::new(|| {
-    Baseline::read(
-        include_str!("members.json"),
-        include_bytes!("members.jsonl.gz"),
-    )
-});
+pub static MEMBERS: LazyLock<Baseline> = baseline!("members");
 
 /// Clients that use the recipes.
-pub static RECIPES: LazyLock<Baseline> = LazyLock::new(|| {
-    Baseline::read(
-        include_str!("recipes.json"),
-        include_bytes!("recipes.jsonl.gz"),
-    )
-});
+pub static RECIPES: LazyLock<Baseline> = baseline!("recipes");
 
 /// Returns all baselines.
 pub fn correct() -> [&'static Baseline; 5] {
     [&KEYS, &COORDINATION, &ROLES, &MEMBERS, &RECIPES]
 }
 
-/// Mutates a history at a random position. Returns false if no position is suitable.
-pub type Mutate = fn(&mut History, &mut SmallRng) -> bool;
+/// Mutates a history at a random position. Returns `None` if no position is suitable.
+pub type Mutate = fn(&mut History, &mut SmallRng) -> Option<()>;
 
 /// A mutation of a correct history.
 #[derive(Debug, Clone, Copy)]
@@ -158,7 +151,7 @@ pub fn attempt(mutation: &Mutation, seed: u64) -> Detection {
     let correct = (mutation.correct)();
     let mut history = correct.history.clone();
     let mut rng = seed::stream(seed, mutation.name);
-    if !(mutation.mutate)(&mut history, &mut rng) {
+    if (mutation.mutate)(&mut history, &mut rng).is_none() {
         return Detection::NotApplicable;
     }
     let judged = check::judge(mutation.checker, &history, &correct.plan);

@@ -29,37 +29,33 @@ mutations! {
     }
 }
 
-fn refuse_as_compacted(history: &mut History, rng: &mut SmallRng) -> bool {
-    let drawn = draw(history, rng, |operation| {
+fn refuse_as_compacted(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = draw(history, rng, |operation| {
         let revisions = effects::old_revisions(&operation.request);
         let floor = floor(history, operation.returned);
         matches!(operation.outcome, Outcome::Ok(_))
             && !revisions.is_empty()
             && revisions.iter().all(|revision| *revision >= floor)
-    });
-    drawn.is_some_and(|at| {
-        history.operations[at].outcome = Outcome::Failed(Error::new(11, COMPACTED));
-        true
-    })
+    })?;
+    history.operations[at].outcome = Outcome::Failed(Error::new(11, COMPACTED));
+    Some(())
 }
 
-fn refuse_as_future(history: &mut History, rng: &mut SmallRng) -> bool {
+fn refuse_as_future(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let known = KnownRevisions::of(history);
-    let drawn = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         let revisions = effects::old_revisions(&operation.request);
         let there = known.before(operation.called);
         matches!(operation.outcome, Outcome::Ok(_))
             && !effects::may_be_old(&operation.request)
             && !revisions.is_empty()
             && revisions.iter().all(|revision| *revision <= there)
-    });
-    drawn.is_some_and(|at| {
-        history.operations[at].outcome = Outcome::Failed(Error::new(11, FUTURE));
-        true
-    })
+    })?;
+    history.operations[at].outcome = Outcome::Failed(Error::new(11, FUTURE));
+    Some(())
 }
 
-fn read_compacted(history: &mut History, rng: &mut SmallRng) -> bool {
+fn read_compacted(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let is_compacted = |revision: i64, at: Nanos| {
         let mut answered = history.answered();
         answered.any(|(op, _)| {
@@ -67,18 +63,16 @@ fn read_compacted(history: &mut History, rng: &mut SmallRng) -> bool {
                 && op.returned < at
         })
     };
-    let drawn = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         matches!(&operation.request, Request::Range(range)
             if !range.serializable && is_compacted(range.revision, operation.called))
             && matches!(&operation.outcome, Outcome::Failed(error) if error.message == COMPACTED)
-    });
-    drawn.is_some_and(|at| {
-        history.operations[at].outcome = Outcome::Ok(Answer::Range(pb::RangeResponse::default()));
-        true
-    })
+    })?;
+    history.operations[at].outcome = Outcome::Ok(Answer::Range(pb::RangeResponse::default()));
+    Some(())
 }
 
-fn other_hash(history: &mut History, rng: &mut SmallRng) -> bool {
+fn other_hash(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |operation, answer| match answer {
         Answer::HashKv(answer) if operation.workload == FINAL => {
             answer.hash ^= 1;
@@ -88,7 +82,7 @@ fn other_hash(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn no_write(history: &mut History, rng: &mut SmallRng) -> bool {
+fn no_write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let member = rng.random_range(1..=3);
     for operation in &mut history.operations {
         let put = matches!(operation.request, Request::Put(_));
@@ -96,5 +90,5 @@ fn no_write(history: &mut History, rng: &mut SmallRng) -> bool {
             operation.outcome = Outcome::Unknown(Error::new(4, "no answer in time"));
         }
     }
-    true
+    Some(())
 }

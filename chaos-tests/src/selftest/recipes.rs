@@ -44,7 +44,7 @@ mutations! {
             add_revision(history, |draft| {
                 draft.set(&key.into(), "2".into(), 0);
             });
-            true
+            Some(())
         },
     }
     pace::CHECKER {
@@ -79,73 +79,58 @@ fn change(
     history: &mut History,
     rng: &mut SmallRng,
     change: fn(&RecipeEvent) -> Option<RecipeEvent>,
-) -> bool {
-    let recipe_ops = history.recipe_ops.iter_mut();
-    let changed =
-        recipe_ops.filter_map(|recipe_op| change(&recipe_op.what).map(|what| (recipe_op, what)));
-    let Some((recipe_op, what)) = changed.choose(rng) else {
-        return false;
-    };
-    recipe_op.what = what;
-    true
+) -> Option<()> {
+    let ops = history.recipe_ops.iter_mut();
+    let changed = ops.filter_map(|op| change(&op.what).map(|what| (op, what)));
+    let (op, what) = changed.choose(rng)?;
+    op.what = what;
+    Some(())
 }
 
 /// Duplicates a matching recipe operation.
-fn repeat(history: &mut History, rng: &mut SmallRng, is_one: fn(&RecipeEvent) -> bool) -> bool {
-    let recipe_ops = history
-        .recipe_ops
-        .iter()
-        .filter(|recipe_op| is_one(&recipe_op.what));
-    let again = recipe_ops.choose(rng).cloned();
-    history.recipe_ops.extend(again.clone());
-    again.is_some()
+fn repeat(
+    history: &mut History,
+    rng: &mut SmallRng,
+    is_one: fn(&RecipeEvent) -> bool,
+) -> Option<()> {
+    let ops = history.recipe_ops.iter().filter(|op| is_one(&op.what));
+    let again = ops.choose(rng)?.clone();
+    history.recipe_ops.push(again);
+    Some(())
 }
 
-fn is_alone(recipe_op: &RecipeOp) -> bool {
+fn is_alone(op: &RecipeOp) -> bool {
     let alone = Share::Alone;
-    matches!(recipe_op.what, RecipeEvent::Held { share, .. } if share == alone)
-        && recipe_op.told < recipe_op.until
+    matches!(op.what, RecipeEvent::Held { share, .. } if share == alone) && op.told < op.until
 }
 
 /// Extends the earlier of two holds so that it overlaps the later one.
-fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
-    let recipe_ops = &history.recipe_ops;
-    let held = || {
-        recipe_ops
-            .iter()
-            .enumerate()
-            .filter(|(_, recipe_op)| is_alone(recipe_op))
-    };
+fn hold_both(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let ops = &history.recipe_ops;
+    let held = || ops.iter().enumerate().filter(|(_, op)| is_alone(op));
     let pairs = held().flat_map(|(at, first)| {
         let later = held().filter(|(_, it)| it.name == first.name && it.told > first.until);
         later.map(move |(_, second)| (at, second.told + 1))
     });
-    let Some((at, until)) = pairs.choose(rng) else {
-        return false;
-    };
+    let (at, until) = pairs.choose(rng)?;
     history.recipe_ops[at].until = until;
-    true
+    Some(())
 }
 
 /// Opens a latch at which too few participants ever arrived.
-fn open_latch(history: &mut History, rng: &mut SmallRng) -> bool {
-    let recipe_ops = &history.recipe_ops;
+fn open_latch(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let ops = &history.recipe_ops;
     let is_closed = |name: &str| {
-        let of_latch = recipe_ops.iter().filter(|recipe_op| recipe_op.name == name);
-        let arrived =
-            of_latch.filter(|recipe_op| matches!(recipe_op.what, RecipeEvent::Arrived(_)));
+        let of_latch = ops.iter().filter(|op| op.name == name);
+        let arrived = of_latch.filter(|op| matches!(op.what, RecipeEvent::Arrived(_)));
         arrived.count() < ARRIVALS as usize
     };
-    let looks = recipe_ops.iter().enumerate();
-    let looks = looks.filter(|(_, recipe_op)| matches!(recipe_op.what, RecipeEvent::Missing(_)));
-    let look = looks
-        .filter(|(_, recipe_op)| is_closed(&recipe_op.name))
-        .choose(rng);
-    let Some((at, _)) = look else {
-        return false;
-    };
+    let looks = ops.iter().enumerate();
+    let looks = looks.filter(|(_, op)| matches!(op.what, RecipeEvent::Missing(_)));
+    let look = looks.filter(|(_, op)| is_closed(&op.name)).choose(rng);
+    let (at, _) = look?;
     history.recipe_ops[at].what = RecipeEvent::Missing(0);
-    true
+    Some(())
 }
 
 /// Picks a directory listing, and a member whose presence or absence in it is certain.
@@ -157,51 +142,38 @@ fn look(
     let looks = history.recipe_ops.iter().enumerate();
     let looks = looks.filter(|(_, look)| matches!(look.what, RecipeEvent::Found(_)));
     let pairs = looks.flat_map(|(at, look)| {
-        let of_directory = history.recipe_ops.iter().filter(|recipe_op| {
-            let directory = recipe_op
-                .name
-                .rsplit_once('/')
-                .map(|(directory, _)| directory);
-            directory == Some(&look.name) && recipe_op.told < look.asked
+        let of_directory = history.recipe_ops.iter().filter(|op| {
+            let directory = op.name.rsplit_once('/').map(|(directory, _)| directory);
+            directory == Some(&look.name) && op.told < look.asked
         });
-        let told = of_directory.filter(move |recipe_op| is_told(recipe_op, look));
-        told.map(move |recipe_op| (at, recipe_op.clone()))
+        let told = of_directory.filter(move |op| is_told(op, look));
+        told.map(move |op| (at, op.clone()))
     });
     pairs.choose(rng)
 }
 
-fn name_of(recipe_op: &RecipeOp) -> String {
-    recipe_op
-        .name
-        .rsplit('/')
-        .next()
-        .unwrap_or_default()
-        .to_owned()
+fn name_of(op: &RecipeOp) -> String {
+    op.name.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
-fn overlook(history: &mut History, rng: &mut SmallRng) -> bool {
-    let is_there = |recipe_op: &RecipeOp, look: &RecipeOp| {
-        matches!(recipe_op.what, RecipeEvent::There(_)) && look.told <= recipe_op.until
+fn overlook(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let is_there = |op: &RecipeOp, look: &RecipeOp| {
+        matches!(op.what, RecipeEvent::There(_)) && look.told <= op.until
     };
-    let Some((at, recipe_op)) = look(history, rng, is_there) else {
-        return false;
-    };
+    let (at, op) = look(history, rng, is_there)?;
     if let RecipeEvent::Found(found) = &mut history.recipe_ops[at].what {
-        found.remove(&name_of(&recipe_op));
+        found.remove(&name_of(&op));
     }
-    true
+    Some(())
 }
 
-fn find_gone(history: &mut History, rng: &mut SmallRng) -> bool {
-    let has_gone =
-        |recipe_op: &RecipeOp, _: &RecipeOp| matches!(recipe_op.what, RecipeEvent::Gone(_));
-    let Some((at, recipe_op)) = look(history, rng, has_gone) else {
-        return false;
-    };
+fn find_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let has_gone = |op: &RecipeOp, _: &RecipeOp| matches!(op.what, RecipeEvent::Gone(_));
+    let (at, op) = look(history, rng, has_gone)?;
     if let (RecipeEvent::Found(found), RecipeEvent::Gone(value)) =
-        (&mut history.recipe_ops[at].what, &recipe_op.what)
+        (&mut history.recipe_ops[at].what, &op.what)
     {
-        found.insert(name_of(&recipe_op), value.clone());
+        found.insert(name_of(&op), value.clone());
     }
-    true
+    Some(())
 }

@@ -1,6 +1,7 @@
 //! History mutations of key-value responses.
 
 use std::collections::BTreeMap;
+use std::mem;
 
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
@@ -39,8 +40,8 @@ mutations! {
         "a read does not find what was written before it" => not_found,
     }
     real_time::CHECKER {
-        "a member's term goes back" => lower_term,
-        "a member changes its id" => change_id,
+        "a member's term goes back" => |history, _| last_header(history).map(|header| header.raft_term = 1),
+        "a member changes its id" => |history, _| last_header(history).map(|header| header.member_id = 0xbad),
     }
 }
 
@@ -55,7 +56,7 @@ fn header(answer: &mut Answer) -> Option<&mut pb::ResponseHeader> {
     }
 }
 
-fn lower_revision(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lower_revision(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |operation, answer| {
         if effects::kind(operation) != Some(Kind::Write) {
             return false;
@@ -67,42 +68,38 @@ fn lower_revision(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn old_value(history: &mut History, rng: &mut SmallRng) -> bool {
+/// Applies `change` to range responses until it reports a change.
+fn change_range(
+    history: &mut History,
+    rng: &mut SmallRng,
+    mut change: impl FnMut(&Operation, &pb::RangeRequest, &mut pb::RangeResponse) -> bool,
+) -> Option<()> {
+    change_answer(history, rng, |op, answer| match (&op.request, answer) {
+        (Request::Range(request), Answer::Range(answer)) => change(op, request, answer),
+        _ => false,
+    })
+}
+
+fn old_value(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let model = model(history);
-    change_answer(history, rng, |operation, answer| {
-        let (Request::Range(request), Answer::Range(answer)) = (&operation.request, answer) else {
-            return false;
-        };
+    change_range(history, rng, |_, request, answer| {
         if request.keys_only || request.serializable {
             return false;
         }
         let Some(kv) = answer.kvs.first_mut() else {
             return false;
         };
-        match model.get(&kv.key, kv.mod_revision - 1) {
-            Some(old) => {
-                *kv = old.clone();
-                true
-            }
-            None => false,
-        }
+        let old = model.get(&kv.key, kv.mod_revision - 1);
+        old.map(|old| *kv = old.clone()).is_some()
     })
 }
 
-fn leave_key_out(history: &mut History, rng: &mut SmallRng) -> bool {
-    change_answer(history, rng, |_, answer| {
-        let Answer::Range(answer) = answer else {
-            return false;
-        };
-        answer.kvs.pop().is_some()
-    })
+fn leave_key_out(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    change_range(history, rng, |_, _, answer| answer.kvs.pop().is_some())
 }
 
-fn unsort(history: &mut History, rng: &mut SmallRng) -> bool {
-    change_answer(history, rng, |operation, answer| {
-        let (Request::Range(request), Answer::Range(answer)) = (&operation.request, answer) else {
-            return false;
-        };
+fn unsort(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    change_range(history, rng, |_, request, answer| {
         if answer.kvs.len() < 2 || request.sort_target() != SortTarget::Key {
             return false;
         }
@@ -111,27 +108,18 @@ fn unsort(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn miscount(history: &mut History, rng: &mut SmallRng) -> bool {
-    change_answer(history, rng, |_, answer| {
-        let Answer::Range(answer) = answer else {
-            return false;
-        };
+fn miscount(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    change_range(history, rng, |_, _, answer| {
         answer.count += 1;
         true
     })
 }
 
-fn no_more(history: &mut History, rng: &mut SmallRng) -> bool {
-    change_answer(history, rng, |_, answer| match answer {
-        Answer::Range(answer) if answer.more => {
-            answer.more = false;
-            true
-        }
-        _ => false,
-    })
+fn no_more(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    change_range(history, rng, |_, _, answer| mem::take(&mut answer.more))
 }
 
-fn wrong_before(history: &mut History, rng: &mut SmallRng) -> bool {
+fn wrong_before(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |_, answer| {
         let before = match answer {
             Answer::Put(answer) => answer.prev_kv.as_mut(),
@@ -145,7 +133,7 @@ fn wrong_before(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn miscount_deleted(history: &mut History, rng: &mut SmallRng) -> bool {
+fn miscount_deleted(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |_, answer| {
         let Answer::DeleteRange(answer) = answer else {
             return false;
@@ -155,7 +143,7 @@ fn miscount_deleted(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn wrong_branch(history: &mut History, rng: &mut SmallRng) -> bool {
+fn wrong_branch(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     change_answer(history, rng, |operation, answer| {
         let Answer::Txn(answer) = answer else {
             return false;
@@ -169,7 +157,7 @@ fn wrong_branch(history: &mut History, rng: &mut SmallRng) -> bool {
 }
 
 /// Serves a read from an older revision, which the header reports correctly.
-fn read_again_at(history: &mut History, at: usize, revision: i64) -> bool {
+fn read_again_at(history: &mut History, at: usize, revision: i64) -> Option<()> {
     let model = model(history);
     let operation = &mut history.operations[at];
     let mut draft = model.draft(revision);
@@ -177,36 +165,34 @@ fn read_again_at(history: &mut History, at: usize, revision: i64) -> bool {
         effects::evaluate(&operation.request, &mut draft),
         &mut operation.outcome,
     ) else {
-        return false;
+        return None;
     };
     if !draft.into_changes().is_empty() {
-        return false;
+        return None;
     }
     let mut was = answer.header();
     was.revision = revision;
     match &mut again {
         Answer::Range(again) => again.header = Some(was),
         Answer::Txn(again) => again.header = Some(was),
-        _ => return false,
+        _ => return None,
     }
     *answer = again;
-    true
+    Some(())
 }
 
-fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
+fn stale_read(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let known = KnownRevisions::of(history);
-    let drawn = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         effects::kind(operation) == Some(Kind::Read)
             && known.before(operation.called) > 2
             && effects::old_revisions(&operation.request).is_empty()
-    });
-    drawn.is_some_and(|at| {
-        let floor = known.before(history.operations[at].called);
-        read_again_at(history, at, floor - 1)
-    })
+    })?;
+    let floor = known.before(history.operations[at].called);
+    read_again_at(history, at, floor - 1)
 }
 
-fn go_back(history: &mut History, rng: &mut SmallRng) -> bool {
+fn go_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let turns: Vec<&MemberStep> = history
         .members
         .iter()
@@ -231,44 +217,22 @@ fn go_back(history: &mut History, rng: &mut SmallRng) -> bool {
         let shown = answers.map(|(_, answer)| answer.header().revision);
         shown.max().unwrap_or_default()
     };
-    let drawn = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         effects::kind(operation) == Some(Kind::SerializableRead)
             && effects::old_revisions(&operation.request).is_empty()
             && shown(operation) > 2
-    });
-    let Some(at) = drawn else {
-        return false;
-    };
+    })?;
     let shown = shown(&history.operations[at]);
     read_again_at(history, at, shown - 1)
 }
 
-fn lower_term(history: &mut History, _: &mut SmallRng) -> bool {
-    let last = history
-        .operations
-        .iter_mut()
-        .rfind(|operation| effects::kind(operation).is_some());
-    let Some(Outcome::Ok(answer)) = last.map(|operation| &mut operation.outcome) else {
-        return false;
-    };
-    header(answer).is_some_and(|header| {
-        header.raft_term = 1;
-        true
-    })
-}
-
-fn change_id(history: &mut History, _: &mut SmallRng) -> bool {
-    let last = history
-        .operations
-        .iter_mut()
-        .rfind(|operation| effects::kind(operation).is_some());
-    let Some(Outcome::Ok(answer)) = last.map(|operation| &mut operation.outcome) else {
-        return false;
-    };
-    header(answer).is_some_and(|header| {
-        header.member_id = 0xbad;
-        true
-    })
+/// Returns the header of the last key-value response.
+fn last_header(history: &mut History) -> Option<&mut pb::ResponseHeader> {
+    let mut operations = history.operations.iter_mut();
+    match &mut operations.rfind(|op| effects::kind(op).is_some())?.outcome {
+        Outcome::Ok(answer) => header(answer),
+        Outcome::Failed(_) | Outcome::Unknown(_) => None,
+    }
 }
 
 /// Returns the invocation and acknowledgement times of the write of each revision.
@@ -285,12 +249,9 @@ fn change_settled_read(
     history: &mut History,
     rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &mut pb::RangeResponse) -> bool,
-) -> bool {
+) -> Option<()> {
     let acknowledged = acknowledged(history);
-    change_answer(history, rng, |operation, answer| {
-        let (Request::Range(request), Answer::Range(answer)) = (&operation.request, answer) else {
-            return false;
-        };
+    change_range(history, rng, |operation, request, answer| {
         let plain = pb::RangeRequest {
             key: request.key.clone(),
             ..Default::default()
@@ -306,7 +267,7 @@ fn change_settled_read(
     })
 }
 
-fn overwritten(history: &mut History, rng: &mut SmallRng) -> bool {
+fn overwritten(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let model = model(history);
     // An indeterminate write may be ordered after the write that seemed to overwrite it.
     let acknowledged = acknowledged(history);
@@ -322,7 +283,7 @@ fn overwritten(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn not_found(history: &mut History, rng: &mut SmallRng) -> bool {
+fn not_found(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let acknowledged = acknowledged(history);
     let mut deletions = Vec::new();
     for op in &history.operations {

@@ -54,7 +54,7 @@ fn answer(
     history: &mut History,
     rng: &mut SmallRng,
     answer: impl Fn(&Request, pb::ResponseHeader) -> Option<Answer>,
-) -> bool {
+) -> Option<()> {
     let known = KnownRevisions::of(history);
     let header = |operation: &Operation| pb::ResponseHeader {
         revision: known.before(operation.called) + 1,
@@ -65,16 +65,12 @@ fn answer(
             && answer(&operation.request, header(operation)).is_some()
             && is_settled(history, operation.called, operation.returned)
     });
-    let Some(operation) = drawn.map(|at| &mut history.operations[at]) else {
-        return false;
-    };
+    let operation = drawn.map(|at| &mut history.operations[at])?;
     let given = answer(&operation.request, header(operation));
-    given
-        .map(|answer| operation.outcome = Outcome::Ok(answer))
-        .is_some()
+    given.map(|answer| operation.outcome = Outcome::Ok(answer))
 }
 
-fn read(history: &mut History, rng: &mut SmallRng) -> bool {
+fn read(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     answer(history, rng, |request, header| match request {
         Request::Range(range) if !range.serializable && range.range_end.is_empty() => {
             Some(Answer::Range(pb::RangeResponse {
@@ -86,7 +82,7 @@ fn read(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn write(history: &mut History, rng: &mut SmallRng) -> bool {
+fn write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     answer(history, rng, |request, header| match request {
         Request::Put(_) => Some(Answer::Put(pb::PutResponse {
             header: Some(header),
@@ -97,7 +93,7 @@ fn write(history: &mut History, rng: &mut SmallRng) -> bool {
 }
 
 /// Replaces the value of a put with one that an unauthorized user tried to write.
-fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> bool {
+fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let is_put = |op: &Operation| op.workload == ROLES && matches!(op.request, Request::Put(_));
     let next_put = |refused: &Operation| {
         let mut later = history.operations.iter().filter(|op| {
@@ -106,35 +102,29 @@ fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> bool {
         let next = later.next()?;
         is_settled(history, refused.called, next.returned).then_some(next)
     };
-    let drawn = draw(history, rng, |operation| {
+    let at = draw(history, rng, |operation| {
         is_refused(operation) && is_put(operation) && next_put(operation).is_some()
-    });
-    let Some(at) = drawn else {
-        return false;
-    };
+    })?;
     let Some(Request::Put(done)) = next_put(&history.operations[at]).map(|op| op.request.clone())
     else {
-        return false;
+        return None;
     };
     let refused = &mut history.operations[at];
     refused.outcome = Outcome::Unknown(Error::new(Code::Unavailable as i32, "no answer"));
     if let Request::Put(put) = &mut refused.request {
         put.value = done.value;
     }
-    true
+    Some(())
 }
 
-fn refuse(history: &mut History, rng: &mut SmallRng) -> bool {
-    let drawn = draw(history, rng, |operation| {
+fn refuse(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = draw(history, rng, |operation| {
         let is_put = matches!(operation.request, Request::Put(_));
         operation.workload == REGISTER && is_put && matches!(operation.outcome, Outcome::Ok(_))
-    });
-    let Some(at) = drawn else {
-        return false;
-    };
+    })?;
     let refusal = Error::new(Code::PermissionDenied as i32, FORBIDDEN);
     history.operations[at].outcome = Outcome::Failed(refusal);
-    true
+    Some(())
 }
 
 /// Picks the cancellation of a watch whose permission was revoked by the most recent change.
@@ -159,12 +149,10 @@ fn lost_right(history: &History, rng: &mut SmallRng, after: Nanos) -> Option<usi
     ends.map(|(at, _)| at).choose(rng)
 }
 
-fn tell(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = lost_right(history, rng, 0) else {
-        return false;
-    };
+fn tell(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = lost_right(history, rng, 0)?;
     let WatchEvent::Received(response) = &mut history.watches[at].step else {
-        return false;
+        return None;
     };
     let revision = response.header.unwrap_or_default().revision + 1;
     *response = pb::WatchResponse {
@@ -179,20 +167,18 @@ fn tell(history: &mut History, rng: &mut SmallRng) -> bool {
         }],
         ..Default::default()
     };
-    true
+    Some(())
 }
 
 /// Keeps a watch going after its permission was revoked. Permissions revoked after the load has ended are never granted again.
-fn go_on(history: &mut History, rng: &mut SmallRng) -> bool {
+fn go_on(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     const LONG: Nanos = 11_000_000_000;
     let changes = history.operations.iter().filter(|op| is_change(op));
     let given = changes.filter(|change| !matches!(change.request, Request::RoleDelete(_)));
     let last = given.map(|change| change.returned).max();
-    let Some(at) = lost_right(history, rng, last.unwrap_or_default()) else {
-        return false;
-    };
+    let at = lost_right(history, rng, last.unwrap_or_default())?;
     let end = &mut history.watches[at];
     end.at += LONG;
     end.step = WatchEvent::Cancelled;
-    true
+    Some(())
 }

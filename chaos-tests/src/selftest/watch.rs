@@ -18,12 +18,12 @@ use crate::workload::watch::WORKLOAD;
 mutations! {
     KEYS:
     CHECKER {
-        "a watch misses what comes before more" => lose_message,
+        "a watch misses what comes before more" => |history, rng| remove(history, rng, |found| has_events(found) && !found.last),
         "a watch never sees the last events" => lose_last,
         "a watch misses the first event it asked for" => lose_first,
         "a watch misses an event of a transaction" => lose_part,
         "a watch misses a fragment" => lose_fragment,
-        "a watch is told the same twice" => repeat_message,
+        "a watch is told the same twice" => |history, rng| repeat(history, rng, is_whole),
         "a watch goes back" => swap_messages,
         "a transaction comes in two messages" => split_transaction,
         "a watch sees an event from before its start" => below_start,
@@ -34,8 +34,10 @@ mutations! {
         "a previous value is missing" => no_previous,
         "a previous value comes unasked" => unasked_previous,
         "progress runs ahead of events" => progress_ahead,
-        "a watch is served before it is answered" => never_created,
-        "a watch is answered twice" => created_twice,
+        "a watch is served before it is answered" => |history, rng| {
+            remove(history, rng, |found| found.response.created && found.served)
+        },
+        "a watch is answered twice" => |history, rng| repeat(history, rng, |found| found.response.created),
         "a watch is ended by a compaction behind it" => ended_behind,
         "a watch is told of a compaction beyond the true one" => wrong_floor,
         "a watch below the floor goes on" => not_ended,
@@ -143,22 +145,31 @@ fn change(
     rng: &mut SmallRng,
     wanted: impl Fn(&Found<'_>) -> bool,
     change: impl FnOnce(&mut pb::WatchResponse),
-) -> bool {
-    let Some(at) = draw(history, rng, wanted) else {
-        return false;
-    };
-    message(history, at).map(change).is_some()
+) -> Option<()> {
+    let at = draw(history, rng, wanted)?;
+    message(history, at).map(change)
 }
 
 /// Removes a random response.
-fn remove(history: &mut History, rng: &mut SmallRng, wanted: impl Fn(&Found<'_>) -> bool) -> bool {
-    match draw(history, rng, wanted) {
-        Some(at) => {
-            history.watches.remove(at);
-            true
-        }
-        None => false,
-    }
+fn remove(
+    history: &mut History,
+    rng: &mut SmallRng,
+    wanted: impl Fn(&Found<'_>) -> bool,
+) -> Option<()> {
+    let at = draw(history, rng, wanted)?;
+    history.watches.remove(at);
+    Some(())
+}
+
+/// Duplicates a random response.
+fn repeat(
+    history: &mut History,
+    rng: &mut SmallRng,
+    wanted: impl Fn(&Found<'_>) -> bool,
+) -> Option<()> {
+    let at = draw(history, rng, wanted)?;
+    history.watches.insert(at, history.watches[at].clone());
+    Some(())
 }
 
 /// Inserts a response after the one at `at`.
@@ -171,17 +182,11 @@ fn add(history: &mut History, at: usize, response: pb::WatchResponse) {
     history.watches.insert(at + 1, step);
 }
 
-fn lose_message(history: &mut History, rng: &mut SmallRng) -> bool {
-    remove(history, rng, |found| has_events(found) && !found.last)
-}
-
 /// Drops the last events of a watch that stays open long enough for their delivery to be required.
-fn lose_last(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_last(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     const STAYS: Nanos = 60_000_000_000;
     let wanted = |found: &Found<'_>| is_whole(found) && found.last && !found.after_cancel;
-    let Some(at) = draw(history, rng, wanted) else {
-        return false;
-    };
+    let at = draw(history, rng, wanted)?;
     let end = WatchStep {
         at: fault_spans::end(history) + STAYS,
         step: WatchEvent::Cancelled,
@@ -191,10 +196,10 @@ fn lose_last(history: &mut History, rng: &mut SmallRng) -> bool {
     after.retain(|step| step.watcher != end.watcher);
     history.watches.append(&mut after);
     history.watches.push(end);
-    true
+    Some(())
 }
 
-fn lose_first(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_first(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| {
         let events = &found.response.events;
         found.first && events.len() > 1 && found.request.start_revision > 0
@@ -210,7 +215,7 @@ fn pair(response: &pb::WatchResponse) -> Option<usize> {
     (1..events.len()).find(|at| revision_of(&events[*at]) == revision_of(&events[at - 1]))
 }
 
-fn lose_part(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_part(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| pair(found.response).is_some();
     change(history, rng, wanted, |response| {
         if let Some(at) = pair(response) {
@@ -220,7 +225,7 @@ fn lose_part(history: &mut History, rng: &mut SmallRng) -> bool {
 }
 
 /// Drops the first of two fragments into which a response could have been split.
-fn lose_fragment(history: &mut History, rng: &mut SmallRng) -> bool {
+fn lose_fragment(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| found.request.fragment && found.response.events.len() > 1;
     change(history, rng, wanted, |response| {
         let half = response.events.len() / 2;
@@ -228,16 +233,7 @@ fn lose_fragment(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn repeat_message(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, rng, is_whole) else {
-        return false;
-    };
-    let again = message(history, at).cloned().unwrap_or_default();
-    add(history, at, again);
-    true
-}
-
-fn swap_messages(history: &mut History, rng: &mut SmallRng) -> bool {
+fn swap_messages(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| {
         let events = &found.response.events;
         is_whole(found) && events.first().map(revision_of) != events.last().map(revision_of)
@@ -247,21 +243,17 @@ fn swap_messages(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn split_transaction(history: &mut History, rng: &mut SmallRng) -> bool {
+fn split_transaction(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| is_whole(found) && pair(found.response).is_some();
-    let Some(at) = draw(history, rng, wanted) else {
-        return false;
-    };
-    let Some(response) = message(history, at) else {
-        return false;
-    };
+    let at = draw(history, rng, wanted)?;
+    let response = message(history, at)?;
     let mut rest = response.clone();
     rest.events = pair(response).map_or_else(Vec::new, |pair| response.events.split_off(pair));
     add(history, at, rest);
-    true
+    Some(())
 }
 
-fn below_start(history: &mut History, rng: &mut SmallRng) -> bool {
+fn below_start(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| found.first && found.request.start_revision > 2;
     change(history, rng, wanted, |response| {
         let mut early = response.events[0].clone();
@@ -272,7 +264,7 @@ fn below_start(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn pass_filter(history: &mut History, rng: &mut SmallRng) -> bool {
+fn pass_filter(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| has_events(found) && !found.request.filters.is_empty();
     change(history, rng, wanted, |response| {
         let mut event = response.events[0].clone();
@@ -281,7 +273,7 @@ fn pass_filter(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn another_key(history: &mut History, rng: &mut SmallRng) -> bool {
+fn another_key(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| has_events(found) && found.request.range_end != b"\0"[..];
     change(history, rng, wanted, |response| {
         if let Some(kv) = &mut response.events[0].kv {
@@ -295,7 +287,7 @@ fn put(response: &mut pb::WatchResponse) -> Option<&mut Event> {
     response.events.iter_mut().find(|event| event.r#type == 0)
 }
 
-fn another_value(history: &mut History, rng: &mut SmallRng) -> bool {
+fn another_value(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| found.response.events.iter().any(|event| event.r#type == 0);
     change(history, rng, wanted, |response| {
         if let Some(kv) = put(response).and_then(|event| event.kv.as_mut()) {
@@ -304,7 +296,7 @@ fn another_value(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn another_previous(history: &mut History, rng: &mut SmallRng) -> bool {
+fn another_previous(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| {
         let mut events = found.response.events.iter();
         events.any(|event| event.prev_kv.is_some())
@@ -317,26 +309,21 @@ fn another_previous(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn no_previous(history: &mut History, rng: &mut SmallRng) -> bool {
+fn no_previous(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let lacks = |event: &Event, floor: i64| event.prev_kv.is_some() && revision_of(event) > floor;
     let wanted = |found: &Found<'_>| {
         let floor = floor(history, found.at);
-        found
-            .response
-            .events
-            .iter()
-            .any(|event| lacks(event, floor))
+        let mut events = found.response.events.iter();
+        events.any(|event| lacks(event, floor))
     };
-    let Some(at) = draw(history, rng, wanted) else {
-        return false;
-    };
+    let at = draw(history, rng, wanted)?;
     let floor = floor(history, history.watches[at].at);
     let events = message(history, at).map(|response| &mut response.events);
     let event = events.and_then(|events| events.iter_mut().find(|event| lacks(event, floor)));
-    event.map(|event| event.prev_kv = None).is_some()
+    event.map(|event| event.prev_kv = None)
 }
 
-fn unasked_previous(history: &mut History, rng: &mut SmallRng) -> bool {
+fn unasked_previous(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| has_events(found) && !found.request.prev_kv;
     change(history, rng, wanted, |response| {
         let event = &mut response.events[0];
@@ -344,49 +331,30 @@ fn unasked_previous(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn progress_ahead(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, rng, |found| is_whole(found) && found.first) else {
-        return false;
-    };
-    let Some(response) = message(history, at) else {
-        return false;
-    };
+fn progress_ahead(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = draw(history, rng, |found| is_whole(found) && found.first)?;
+    let response = message(history, at)?;
     let progress = pb::WatchResponse {
         events: Vec::new(),
         ..response.clone()
     };
     add(history, at, progress);
     history.watches.swap(at, at + 1);
-    true
+    Some(())
 }
 
-fn never_created(history: &mut History, rng: &mut SmallRng) -> bool {
-    remove(history, rng, |found| found.response.created && found.served)
-}
-
-fn created_twice(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, rng, |found| found.response.created) else {
-        return false;
-    };
-    let again = message(history, at).cloned().unwrap_or_default();
-    add(history, at, again);
-    true
-}
-
-fn ended_behind(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, rng, |found| is_whole(found) && found.last) else {
-        return false;
-    };
+fn ended_behind(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = draw(history, rng, |found| is_whole(found) && found.last)?;
     let end = pb::WatchResponse {
         canceled: true,
         compact_revision: 1,
         ..Default::default()
     };
     add(history, at, end);
-    true
+    Some(())
 }
 
-fn wrong_floor(history: &mut History, rng: &mut SmallRng) -> bool {
+fn wrong_floor(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| found.response.compact_revision > 0;
     let beyond = floor(history, Nanos::MAX) + 1;
     change(history, rng, wanted, |response| {
@@ -394,7 +362,7 @@ fn wrong_floor(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn not_ended(history: &mut History, rng: &mut SmallRng) -> bool {
+fn not_ended(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let compactions = Compactions::of(history, false);
     let wanted = |found: &Found<'_>| {
         let start = found.request.start_revision;
@@ -407,33 +375,27 @@ fn not_ended(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-fn ended_silently(history: &mut History, rng: &mut SmallRng) -> bool {
+fn ended_silently(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| is_whole(found) && found.last && !found.after_cancel;
-    let Some(at) = draw(history, rng, wanted) else {
-        return false;
-    };
+    let at = draw(history, rng, wanted)?;
     let end = pb::WatchResponse {
         canceled: true,
         ..Default::default()
     };
     add(history, at, end);
-    true
+    Some(())
 }
 
-fn after_end(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, rng, |found| found.response.canceled) else {
-        return false;
-    };
+fn after_end(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = draw(history, rng, |found| found.response.canceled)?;
     add(history, at, pb::WatchResponse::default());
-    true
+    Some(())
 }
 
-fn stray(history: &mut History, rng: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, rng, has_events) else {
-        return false;
-    };
+fn stray(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = draw(history, rng, has_events)?;
     let response = message(history, at).cloned().unwrap_or_default();
     add(history, at, response);
     history.watches[at + 1].watcher = 1_000_000;
-    true
+    Some(())
 }

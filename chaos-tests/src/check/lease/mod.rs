@@ -488,27 +488,18 @@ mod tests {
     use baton_proto::mvccpb::{Event, KeyValue};
 
     use super::*;
-    use crate::check::testing::{fault, header, put_acknowledged};
+    use crate::check::testing::{self, fault, header, put_acknowledged};
     use crate::history::{Operation, Outcome, Phase, Record, Request, WatchEvent, WatchStep};
 
     const LEASE: i64 = 7;
     const SECOND: Nanos = 1_000_000_000;
 
     fn operation(member: Member, at: Nanos, request: Request, answer: Answer) -> Operation {
+        let during = at..at + SECOND / 10;
         Operation {
-            id: at,
-            workload: "lease".into(),
-            client: 1,
             member,
-            called: at,
-            returned: at + SECOND / 10,
-            request,
-            outcome: Outcome::Ok(answer),
+            ..testing::operation("lease", at, during, request, Outcome::Ok(answer))
         }
-    }
-
-    fn granted(member: Member, at: Nanos) -> Operation {
-        granted_for(5, member, at)
     }
 
     fn granted_for(ttl: i64, member: Member, at: Nanos) -> Operation {
@@ -622,7 +613,7 @@ mod tests {
 
     #[test]
     fn a_member_may_not_know_yet_that_another_one_gave_out_the_number_again() {
-        let again = [granted(3, 0), granted(4, 20 * SECOND)];
+        let again = [granted_for(5, 3, 0), granted_for(5, 4, 20 * SECOND)];
         let listed = not_listed(3, 21 * SECOND);
         assert_eq!(wrong([&again[..], &[listed]].concat()), [""; 0]);
     }

@@ -183,11 +183,7 @@ mod tests {
             recipe_op("job/a", 20, RecipeEvent::Done),
             recipe_op("job/b", begun, held()),
         ];
-        let history = History {
-            recipe_ops,
-            ..History::default()
-        };
-        let found = judge(&history).violations;
+        let found = judge(&planted::history(recipe_ops)).violations;
         found.iter().any(|it| it.what.contains("earlier"))
     }
 
@@ -207,11 +203,7 @@ mod tests {
             recipe_op("job/a", 1, RecipeEvent::Pushed(None)),
             recipe_op("jobs", 9, RecipeEvent::Drained),
         ];
-        let history = History {
-            recipe_ops,
-            ..History::default()
-        };
-        let found = judge(&history).violations;
+        let found = judge(&planted::history(recipe_ops)).violations;
         assert!(found[0].what.contains("lost"), "{found:?}");
     }
 }

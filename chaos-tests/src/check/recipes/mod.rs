@@ -60,12 +60,15 @@ mod planted {
         }
     }
 
-    /// Returns the number of violations that a checker finds in the operations.
-    pub fn violations(judge: fn(&History) -> Judgement, recipe_ops: Vec<RecipeOp>) -> usize {
-        let history = History {
+    pub fn history(recipe_ops: Vec<RecipeOp>) -> History {
+        History {
             recipe_ops,
             ..History::default()
-        };
-        judge(&history).violations.len()
+        }
+    }
+
+    /// Returns the number of violations that a checker finds in the operations.
+    pub fn violations(judge: fn(&History) -> Judgement, recipe_ops: Vec<RecipeOp>) -> usize {
+        judge(&history(recipe_ops)).violations.len()
     }
 }

@@ -6,8 +6,8 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::{Event, KeyValue};
 
 use super::judge;
-use crate::check::testing::{fault, header};
-use crate::history::{Error, History, Member, MemberEvent, MemberStep, Nanos, Phase, Record};
+use crate::check::testing::{fault, header, observed};
+use crate::history::{Error, History, Member, MemberEvent, Nanos, Phase, Record};
 use crate::history::{WatchEvent, WatchStep};
 use crate::selftest::KEYS;
 use crate::workload::witness::{SILENCE, WITNESS};
@@ -110,16 +110,13 @@ fn judged_silence(besides: impl IntoIterator<Item = Record>) -> usize {
 }
 
 fn is_at(revision: i64, at: Nanos) -> Record {
-    Record::Member(MemberStep {
-        member: 1,
-        at,
-        event: MemberEvent::Status {
-            leads: false,
-            term: 1,
-            applied_index: 1,
-            revision,
-        },
-    })
+    let status = MemberEvent::Status {
+        leads: false,
+        term: 1,
+        applied_index: 1,
+        revision,
+    };
+    observed(1, at, status)
 }
 
 #[test]
