@@ -2,7 +2,8 @@
 
 mod support;
 
-use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest, PutRequest};
+use baton_client::Put;
+use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest};
 use baton_proto::log::StoredLease;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
@@ -15,7 +16,7 @@ use baton_proto::v1::{
 use baton_snapshot::{Database, bucket};
 use baton_test_cluster::process::{Cluster, Member, poll_again};
 use prost::Message;
-use support::{LIMIT, Tool, baton, lenient, restore, save};
+use support::{LIMIT, Tool, baton, lenient, restore, save, single, stop};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
 
@@ -49,11 +50,8 @@ async fn hold(
         fencing_token: resumed.map_or(0, |held| held.fencing_token),
         ..HoldRequest::default()
     };
-    let mut stream = api(member)
-        .hold(request)
-        .await
-        .expect("a hold")
-        .into_inner();
+    let response = api(member).hold(request).await;
+    let mut stream = response.expect("a hold").into_inner();
     let held = stream.message().await.expect("a hold").expect("a response");
     assert!(matches!(held.event, Some(Event::Held(_))), "{held:?}");
     (held, stream)
@@ -80,10 +78,7 @@ async fn count(member: &Member, add: i64, request_id: Option<&str>) -> i64 {
 }
 
 async fn guarded_write(member: &Member, token: i64) -> Code {
-    let mut put = Request::new(PutRequest {
-        key: "reports/1".into(),
-        ..PutRequest::default()
-    });
+    let mut put = Request::new(Put::new("reports/1", "").request);
     put.metadata_mut()
         .insert("baton-fencing-token", token.into());
     let written = member.client().kv().put(put).await;
@@ -93,13 +88,8 @@ async fn guarded_write(member: &Member, token: i64) -> Code {
 /// Saves a backup of `source`, and starts a single member from it without safeguards.
 async fn restored(source: &Cluster) -> Cluster {
     let mut copy = Cluster::new(&baton(), 1).expect("a directory");
-    restore(
-        &Tool::batonctl(),
-        &copy.members[0],
-        &save(&Tool::batonctl(), source).await,
-        "",
-    )
-    .await;
+    let file = save(&Tool::batonctl(), source).await;
+    restore(&Tool::batonctl(), &copy.members[0], &file, "").await;
     restart(&mut copy.members[0], &[]).await;
     copy
 }
@@ -116,6 +106,11 @@ async fn restart(member: &mut Member, flags: &[&str]) {
     };
     let serving = tokio::time::timeout(LIMIT, serving).await;
     serving.expect("the member serves");
+}
+
+/// Returns the store's revision, with a linearizable read.
+async fn revision_of(member: &Member) -> i64 {
+    member.client().revision().await.expect("a revision")
 }
 
 fn server_log(member: &Member) -> String {
@@ -144,11 +139,7 @@ async fn surviving_writes(member: &Member) -> (HoldResponse, Streaming<HoldRespo
     let mut leases = member.client().lease();
     let granted = leases.lease_grant(LeaseGrantRequest { id, ttl }).await;
     granted.expect("a lease");
-    let put = PutRequest {
-        key: "cache/entry".into(),
-        lease: id,
-        ..PutRequest::default()
-    };
+    let put = Put::new("cache/entry", "").lease(id).request;
     member.client().kv().put(put).await.expect("a put");
     count(member, 10, None).await;
     hold(member, None).await
@@ -168,11 +159,8 @@ async fn lost_writes(member: &Member, released_token: i64) -> Issued {
 async fn assert_nothing_repeats(member: &Member, issued: &Issued) {
     let refused = Code::FailedPrecondition;
     assert_eq!(guarded_write(member, issued.released_token).await, refused);
-    let leases = member
-        .client()
-        .lease()
-        .lease_leases(LeaseLeasesRequest {})
-        .await;
+    let mut client = member.client().lease();
+    let leases = client.lease_leases(LeaseLeasesRequest {}).await;
     let leases = leases.expect("leases").into_inner().leases;
     let ids: Vec<i64> = leases.iter().map(|lease| lease.id).collect();
     assert_eq!(ids, [PLAIN_LEASE]);
@@ -192,7 +180,7 @@ fn assert_warns(text: &str) {
 
 #[tokio::test]
 async fn a_restore_with_safeguards_repeats_no_token_number_or_hold() {
-    let source = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let source = single().await;
     let (held, _stream) = surviving_writes(&source.members[0]).await;
     let file = save(&Tool::batonctl(), &source).await;
     let issued = lost_writes(&source.members[0], held.fencing_token).await;
@@ -216,15 +204,8 @@ async fn a_forced_cluster_with_safeguards_repeats_no_token_number_or_hold() {
     let survivor = (leader + 1) % 3;
     let (held, _stream) = surviving_writes(&cluster.members[leader]).await;
     // A linearizable read waits until the survivor has caught up.
-    cluster.members[survivor]
-        .client()
-        .revision()
-        .await
-        .expect("a revision");
-    cluster.members[survivor]
-        .terminate()
-        .await
-        .expect("a clean stop");
+    revision_of(&cluster.members[survivor]).await;
+    stop(&mut cluster.members[survivor]).await;
     let issued = lost_writes(&cluster.members[leader], held.fencing_token).await;
     for member in &mut cluster.members {
         member.kill();
@@ -236,7 +217,7 @@ async fn a_forced_cluster_with_safeguards_repeats_no_token_number_or_hold() {
 
 #[tokio::test]
 async fn a_restore_without_safeguards_warns() {
-    let source = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let source = single().await;
     let file = save(&Tool::batonctl(), &source).await;
     for (name, flags) in [("plain", ""), ("safe", RESTORE_SAFEGUARDS)] {
         let (file, data_dir) = (file.display(), source.directory().join(name));
@@ -255,7 +236,7 @@ async fn a_restore_without_safeguards_warns() {
 
 #[tokio::test]
 async fn a_forced_start_without_safeguards_warns_and_they_can_be_added() {
-    let mut cluster = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let mut cluster = single().await;
     let member = &mut cluster.members[0];
     count(member, 10, None).await;
     restart(member, &[FORCE]).await;
@@ -278,14 +259,11 @@ async fn leftover_force_flags_change_nothing_until_a_start_without_them() {
     assert_eq!(tool.run(&address, &add, "").await.code, Some(0));
     let member = &mut cluster.members[0];
     let (held, _stream) = hold(member, None).await;
-    let revision = member.client().revision().await.expect("a revision");
+    let revision = revision_of(member).await;
 
     for flags in [&FORCE_SAFEGUARDS[..], &[FORCE], &[]] {
         restart(member, flags).await;
-        assert_eq!(
-            member.client().revision().await.expect("a revision"),
-            revision
-        );
+        assert_eq!(revision_of(member).await, revision);
         let members = tool.run(&address, "member list", "").await;
         assert_eq!(members.out.lines().count(), 2, "{members}");
     }
@@ -303,7 +281,7 @@ async fn an_empty_member_can_start_above_the_tokens_of_a_lost_cluster() {
 
 #[tokio::test]
 async fn a_restore_keeps_millisecond_ttls() {
-    let source = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let source = single().await;
     let (held, _stream) = hold(&source.members[0], None).await;
     let copy = restored(&source).await;
     hold(&copy.members[0], Some(&held)).await;
@@ -318,7 +296,7 @@ async fn a_restore_keeps_millisecond_ttls() {
 
 #[tokio::test]
 async fn a_restore_keeps_the_hold_history_setting() {
-    let source = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let source = single().await;
     let keep = KeepHistoryRequest { count: 100 };
     let kept = api(&source.members[0]).keep_history(keep).await;
     kept.expect("history is enabled");
@@ -333,7 +311,7 @@ async fn a_restore_keeps_the_hold_history_setting() {
 
 #[tokio::test]
 async fn a_retry_across_a_restore_is_deduplicated() {
-    let source = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let source = single().await;
     assert_eq!(count(&source.members[0], 10, Some("first")).await, 10);
     let copy = restored(&source).await;
     assert_eq!(count(&copy.members[0], 10, Some("second")).await, 20);

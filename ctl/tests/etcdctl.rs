@@ -397,7 +397,6 @@ agree! {
 #[tokio::test]
 async fn newer_commands_and_fields_match_etcdctl_3_6() {
     let server = Server::start().await;
-    let address = server.address.clone();
     let tool = Tool::batonctl();
     let txn = "\nput k v\nget k --keys-only\ndel none\n\n\n";
     for (line, input, text) in [
@@ -446,7 +445,7 @@ async fn newer_commands_and_fields_match_etcdctl_3_6() {
             "{\"header\":{\"cluster_id\":\"",
         ),
     ] {
-        let output = tool.run(&address, line, input).await;
+        let output = tool.run(&server.address, line, input).await;
         let printed = format!("{}{}", output.out, output.err);
         assert!(
             printed.contains(text),
@@ -458,20 +457,16 @@ async fn newer_commands_and_fields_match_etcdctl_3_6() {
 #[tokio::test]
 async fn a_token_authenticates_instead_of_a_user() {
     let server = Server::start().await;
-    let address = server.address.clone();
-    let tool = Tool::batonctl();
-    for line in ["user add root:secret", "auth enable"] {
-        let output = tool.run(&address, line, "").await;
-        assert_eq!(output.code, Some(0), "{output}");
-    }
-    let client = baton_client::Client::new([&address]).expect("a client");
+    server.ok("user add root:secret").await;
+    server.ok("auth enable").await;
+    let client = baton_client::Client::new([&server.address]).expect("a client");
     let login = client.authenticate("root", "secret").await;
     let token = login.expect("a token").token;
     let line = format!("--auth-jwt-token={token} put k v");
-    let output = tool.run(&address, &line, "").await;
+    let output = server.ctl(&line).await;
     assert_eq!(output.out, "OK\n", "{output}");
     let line = "--auth-jwt-token=nonsense put k v";
-    let output = tool.run(&address, line, "").await;
+    let output = server.ctl(line).await;
     assert!(output.err.contains("invalid auth token"), "{output}");
 }
 
@@ -489,30 +484,25 @@ async fn a_flag_that_is_also_set_in_the_environment_is_rejected() {
 #[tokio::test]
 async fn check_datascale_reports_memory_use_and_deletes_its_keys() {
     let server = Server::start().await;
-    let address = server.address.clone();
     let check = &format!("{LONG_TIMEOUT} check datascale --prefix=p/ --auto-compact");
-    let checked = Tool::batonctl().run(&address, check, "").await;
-    assert_eq!(checked.code, Some(0), "{checked}");
+    let checked = server.ok(check).await;
     let last = checked.out.lines().last().unwrap_or_default();
     assert!(
         last.starts_with("PASS: Approximate system memory used : "),
         "{checked}"
     );
-    let left = Tool::batonctl().run(&address, "get --prefix p/", "").await;
-    assert_eq!((left.code, left.out.as_str()), (Some(0), ""));
-    let put = Tool::batonctl().run(&address, "put p/k v", "").await;
-    assert_eq!(put.code, Some(0), "{put}");
-    let refused = Tool::batonctl().run(&address, check, "").await;
+    assert_eq!(server.ok("get --prefix p/").await.out, "");
+    server.ok("put p/k v").await;
+    let refused = server.ctl(check).await;
     assert!(refused.err.contains("has keys"), "{refused}");
 }
 
 #[tokio::test]
 async fn flags_come_from_the_environment_under_either_name() {
     let server = Server::start().await;
-    let address = server.address.clone();
     for prefix in ["BATONCTL", "ETCDCTL"] {
         let output = Tool::batonctl()
-            .with(&format!("{prefix}_ENDPOINTS"), &address)
+            .with(&format!("{prefix}_ENDPOINTS"), &server.address)
             .with(&format!("{prefix}_WRITE_OUT"), "fields")
             .with(&format!("{prefix}_WATCH_KEY"), "k")
             .run_without_endpoint("get k")
@@ -544,8 +534,7 @@ async fn an_unreachable_endpoint_is_reported_with_a_remedy() {
 #[tokio::test]
 async fn endpoints_are_found_in_dns() {
     let server = Server::start().await;
-    let address = server.address.clone();
-    let port = address.rsplit(':').next().expect("a port");
+    let port = server.address.rsplit(':').next().expect("a port");
     let port = port.parse().expect("a number");
     let dns = Dns::start([("_etcd-client._tcp.baton.test", vec![("localhost", port)])]);
     let dns = dns.await.expect("a DNS server");
@@ -560,12 +549,8 @@ async fn endpoints_are_found_in_dns() {
     let encrypted = get("-d baton.test --insecure-discovery=false get k").await;
     assert!(encrypted.err.contains("no TLS endpoint"), "{encrypted}");
     let unknown = get("-d other.test get k").await;
-    assert!(
-        unknown
-            .err
-            .contains("_etcd-client._tcp.other.test: no such name"),
-        "{unknown}"
-    );
+    let expected = "_etcd-client._tcp.other.test: no such name";
+    assert!(unknown.err.contains(expected), "{unknown}");
 }
 
 #[tokio::test]

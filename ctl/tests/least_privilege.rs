@@ -82,12 +82,9 @@ impl AuthServer {
             ..Options::default()
         };
         let client = Client::with_options([&self.0.address], options);
-        let session = Session::builder(&client.expect("a client")).label(user);
-        session
-            .ttl(Duration::from_secs(60))
-            .open()
-            .await
-            .expect("a session")
+        let builder = Session::builder(&client.expect("a client")).label(user);
+        let session = builder.ttl(Duration::from_secs(60)).open().await;
+        session.expect("a session")
     }
 }
 
@@ -96,27 +93,18 @@ async fn a_named_grant_covers_that_recipe_and_no_similar_name() {
     let server = AuthServer::start().await;
     server.ok("root", "history --keep=10").await;
     for (kind, lines) in USES {
-        server.grant(&format!("a {kind} {kind}s")).await;
+        let (name, similar) = (format!("{kind}s"), format!("{kind}s2"));
+        server.grant(&format!("a {kind} {name}")).await;
         for line in *lines {
-            server
-                .ok("a", &line.replace("NAME", &format!("{kind}s")))
-                .await;
-            server
-                .denied("a", &line.replace("NAME", &format!("{kind}s2")))
-                .await;
+            server.ok("a", &line.replace("NAME", &name)).await;
+            server.denied("a", &line.replace("NAME", &similar)).await;
         }
-        server.revoke(&format!("a {kind} {kind}s")).await;
-        server
-            .denied("a", &lines[0].replace("NAME", &format!("{kind}s")))
-            .await;
+        server.revoke(&format!("a {kind} {name}")).await;
+        server.denied("a", &lines[0].replace("NAME", &name)).await;
     }
-    assert_eq!(
-        server.ok("root", "role get a").await,
-        server
-            .ok("root", "role get b")
-            .await
-            .replace("Role b", "Role a")
-    );
+    let revoked = server.ok("root", "role get a").await;
+    let empty = server.ok("root", "role get b").await;
+    assert_eq!(revoked, empty.replace("Role b", "Role a"));
 }
 
 #[tokio::test]
@@ -124,12 +112,9 @@ async fn a_prefix_grant_for_all_kinds_covers_the_names_with_that_prefix() {
     let server = AuthServer::start().await;
     server.grant("a all --prefix team.").await;
     for (kind, lines) in USES {
-        server
-            .ok("a", &lines[0].replace("NAME", &format!("team.{kind}")))
-            .await;
-        server
-            .denied("a", &lines[0].replace("NAME", &format!("team2.{kind}")))
-            .await;
+        let line = |prefix: &str| lines[0].replace("NAME", &format!("{prefix}{kind}"));
+        server.ok("a", &line("team.")).await;
+        server.denied("a", &line("team2.")).await;
     }
 }
 
@@ -231,19 +216,15 @@ async fn a_team_cannot_read_or_disturb_the_session_of_another() -> Result<(), Er
     server.grant("b lock of-b").await;
     let (a, b) = (server.session("a").await, server.session("b").await);
     let _guard = a.mutex("of-a").lock().await?;
-    let (lease, key) = (a.id().lease(), format!("baton.recipes/sessions/{}", a.id()));
+    let sessions = "baton.recipes/sessions/";
+    let key = format!("{sessions}{}", a.id());
+    let (lease, own_lease) = (a.id().lease(), b.id().lease());
     let client = b.client();
     let attempts = [
-        client
-            .get(Get::prefix("baton.recipes/sessions/"))
-            .await
-            .err(),
+        client.get(Get::prefix(sessions)).await.err(),
         client.get(&*key).await.err(),
         client.put(Put::new(&key, "").lease(lease)).await.err(),
-        client
-            .put(Put::new(&key, "").lease(b.id().lease()))
-            .await
-            .err(),
+        client.put(Put::new(&key, "").lease(own_lease)).await.err(),
         client.delete(Delete::key(&key)).await.err(),
         client.revoke(lease).await.err(),
     ];

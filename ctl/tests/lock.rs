@@ -28,6 +28,13 @@ impl Server {
         self.lock_at(&self.address, flags, script)
     }
 
+    /// Returns the number of holders and waiters of the lock `name`.
+    async fn queue_length(&self) -> usize {
+        let keys = self.ctl("get name/ --prefix --keys-only").await.out;
+        // An empty line follows each key.
+        keys.lines().count() / 2
+    }
+
     /// Starts a holder that runs [`IGNORE_SIGTERM`], and returns it with the PID of its command.
     async fn stubborn_holder_at(&self, endpoint: &str, ttl: &str) -> (Background, Pid) {
         let mut holder = self.lock_at(endpoint, &[ttl], IGNORE_SIGTERM);
@@ -43,13 +50,12 @@ impl Server {
 #[tokio::test]
 async fn the_exit_code_of_the_command_is_propagated() {
     let server = Server::start().await;
-    let (status, stderr) = server.lock(&[], "exit 7").wait().await;
-    assert_eq!(status.code(), Some(7), "{stderr}");
-    let (status, stderr) = server.lock(&[], "kill -TERM $$").wait().await;
-    assert_eq!(status.code(), Some(143), "{stderr}");
+    server.lock(&[], "exit 7").exits_with(7).await;
+    server.lock(&[], "kill -TERM $$").exits_with(143).await;
     let missing = ["lock", "name", "--", "/no/such/program"];
-    let (status, stderr) = Background::start(&server.address, &missing).wait().await;
-    assert_eq!(status.code(), Some(127), "{stderr}");
+    Background::start(&server.address, &missing)
+        .exits_with(127)
+        .await;
     assert_eq!(server.ctl("get name --prefix").await.out, "");
 }
 
@@ -65,8 +71,7 @@ async fn a_waiter_whose_permission_is_revoked_explains_how_to_remove_its_key() {
         "user grant-role app app",
         "auth enable",
     ] {
-        let output = server.ctl(line).await;
-        assert_eq!(output.code, Some(0), "{line}: {output}");
+        server.ok(line).await;
     }
     let lock = |user, command: &[&str]| {
         let arguments = [&[user, "lock", "name", "--ttl=3600", "--"], command].concat();
@@ -78,8 +83,7 @@ async fn a_waiter_whose_permission_is_revoked_explains_how_to_remove_its_key() {
     waiter.wait_for_stderr("waiting for the lock").await;
     let revoke = "--user=root:r role revoke-permission app name/ --prefix";
     server.ctl(revoke).await;
-    let (status, stderr) = waiter.wait().await;
-    assert_eq!(status.code(), Some(1), "{stderr}");
+    let stderr = waiter.exits_with(1).await;
     assert!(stderr.contains("see batonctl lock show name"), "{stderr}");
 }
 
@@ -106,8 +110,7 @@ async fn signals_are_forwarded_to_the_command() {
     assert_eq!(running.line().await, "usr1");
     running.signal(Signal::INT);
     assert_eq!(running.line().await, "int");
-    let (status, stderr) = running.wait().await;
-    assert_eq!(status.code(), Some(5), "{stderr}");
+    running.exits_with(5).await;
 }
 
 #[tokio::test]
@@ -119,8 +122,7 @@ async fn an_inherited_ignored_signal_stays_ignored() {
     assert_eq!(running.line().await, "ready");
     running.signal(Signal::HUP);
     running.signal(Signal::INT);
-    let (status, stderr) = running.wait().await;
-    assert_eq!(status.code(), Some(5), "{stderr}");
+    running.exits_with(5).await;
 }
 
 /// A non-interactive shell starts background jobs with SIGINT ignored.
@@ -133,8 +135,7 @@ async fn a_background_job_forwards_sigterm_but_ignores_sigint() {
     assert_eq!(running.line().await, "ready");
     running.signal(Signal::INT);
     running.signal(Signal::TERM);
-    let (status, stderr) = running.wait().await;
-    assert_eq!(status.code(), Some(5), "{stderr}");
+    let stderr = running.exits_with(5).await;
     assert_eq!(server.ctl("get name/ --prefix").await.out, "", "{stderr}");
 }
 
@@ -146,8 +147,7 @@ async fn a_background_job_without_a_command_exits_on_sigint_and_sigterm() {
         let mut running = Background::start_program("sh", &server.address, &["-c", script]);
         assert!(running.line().await.starts_with("name/"));
         running.signal(signal);
-        let (status, stderr) = running.wait().await;
-        assert_eq!(status.code(), Some(0), "{stderr}");
+        let stderr = running.exits_with(0).await;
         assert_eq!(server.ctl("get name/ --prefix").await.out, "", "{stderr}");
     }
 }
@@ -176,8 +176,7 @@ async fn killing_the_supervisor_kills_the_command() {
     let (holder, command) = server.stubborn_holder("--ttl=1h").await;
     rustix::process::kill_process(holder.supervisor(), Signal::KILL).expect("a running process");
     wait_for_exit(command).await;
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    holder.exits_with(76).await;
 }
 
 #[tokio::test]
@@ -197,8 +196,7 @@ async fn a_partition_kills_the_command_even_if_the_supervisor_is_stopped_and_its
     let mut next = server.lock(&[], CHECK_OVERLAP);
     assert_eq!(next.line().await, "ALONE");
     wait_for_exit(command).await;
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    holder.exits_with(76).await;
 }
 
 #[tokio::test]
@@ -210,8 +208,7 @@ async fn suspending_batonctl_kills_the_command_before_the_next_holder_runs() {
     assert_eq!(next.line().await, "ALONE");
     wait_for_exit(command).await;
     holder.signal(Signal::CONT);
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    let stderr = holder.exits_with(76).await;
     // Only checked here: a `batonctl` that is running may kill the command before its supervisor does.
     assert!(stderr.contains("killing the command (SIGKILL)"), "{stderr}");
     assert!(stderr.contains("lost the lock \"name\""), "{stderr}");
@@ -239,16 +236,13 @@ async fn a_fenced_write_fails_after_the_whole_process_tree_was_suspended() {
     signal_group(command, Signal::CONT);
     assert_eq!(holder.line().await, "rc=76");
     let rejection = std::fs::read_to_string(server.cluster.directory().join("refusal"));
-    assert!(
-        rejection
-            .expect("a file")
-            .contains("is no longer held with this fencing token: the request was not applied")
-    );
+    let rejection = rejection.expect("a file");
+    let expected = "is no longer held with this fencing token: the request was not applied";
+    assert!(rejection.contains(expected), "{rejection}");
     signal_group(supervisor, Signal::CONT);
     wait_for_exit(command).await;
     holder.signal(Signal::CONT);
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    holder.exits_with(76).await;
     assert_eq!(server.ctl("get result").await.out, "result\nsecond\n");
 }
 
@@ -261,8 +255,7 @@ async fn a_partition_kills_the_command_before_the_next_holder_runs() {
     let mut next = server.lock(&[], CHECK_OVERLAP);
     assert_eq!(next.line().await, "ALONE");
     wait_for_exit(command).await;
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    let stderr = holder.exits_with(76).await;
     for text in [
         "lease renewal is overdue",
         "stopping the command before the lock can be lost (SIGTERM",
@@ -300,8 +293,7 @@ async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
     let waiting = server.lock_at(&proxy.address, &[WARNING_TTL], "echo never");
     waiting.wait_for_stderr("waiting for the lock").await;
     proxy.partition();
-    let (status, stderr) = waiting.wait().await;
-    assert_eq!(status.code(), Some(75), "{stderr}");
+    let stderr = waiting.exits_with(75).await;
     for text in [
         "lease renewal is overdue; the wait queue position for the lock \"name\"",
         "the lock \"name\" was not acquired, and the wait queue position was lost",
@@ -314,16 +306,9 @@ async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
 async fn a_repeating_candidate_leads_again_after_a_long_partition() {
     let server = Server::start().await;
     let proxy = Proxy::start(server.address.clone()).await;
-    let flags = [
-        SHORT_TTL,
-        "--repeat",
-        "--dial-timeout=3s",
-        "--command-timeout=3s",
-    ];
-    let mut arguments = vec!["elect", "name", "me"];
-    arguments.extend(flags);
-    arguments.extend(["--", "sh", "-c", "echo leads; exec sleep 600"]);
-    let mut candidate = Background::start(&proxy.address, &arguments);
+    let line = format!("elect name me {SHORT_TTL} --repeat --dial-timeout=3s --command-timeout=3s");
+    let script = "echo leads; exec sleep 600";
+    let mut candidate = Background::with_script(&proxy.address, &line, script);
     assert_eq!(candidate.line().await, "leads");
     proxy.partition();
     candidate
@@ -342,8 +327,7 @@ async fn a_holder_that_cannot_print_its_key_releases_the_lock() {
     let server = Server::start().await;
     let script = "exec \"$BATONCTL\" lock name > /dev/full";
     let running = Background::start_program("sh", &server.address, &["-c", script]);
-    let (status, stderr) = running.wait().await;
-    assert_eq!(status.code(), Some(1), "{stderr}");
+    let stderr = running.exits_with(1).await;
     assert_eq!(server.ctl("get name/ --prefix").await.out, "", "{stderr}");
 }
 
@@ -356,8 +340,7 @@ async fn an_unconfirmed_release_times_out_and_prints_the_manual_command() {
     assert_eq!(holder.line().await, "ready");
     proxy.partition();
     holder.signal(Signal::TERM);
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(143), "{stderr}");
+    let stderr = holder.exits_with(143).await;
     let token = server.ctl("lock list -w json").await.out;
     let token = token.split("\"token\":").nth(1).expect("it is held");
     let token = token.split(',').next().expect("a number");
@@ -390,8 +373,7 @@ async fn stopping_a_command_also_stops_its_children() {
     holder.signal(Signal::STOP);
     wait_for_exit(child).await;
     holder.signal(Signal::CONT);
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    holder.exits_with(76).await;
 }
 
 #[tokio::test]
@@ -463,17 +445,12 @@ async fn a_forced_release_kills_the_command() {
     let shown = server.ctl("lock show name -w json").await.out;
     let (_, rest) = shown.split_once("\"token\":").expect("a token");
     let token = rest.split(',').next().expect("a number");
-    let released = server
-        .ctl(&format!("lock release name --token {token}"))
-        .await;
-    assert_eq!(released.code, Some(0), "{released}");
+    let release = format!("lock release name --token {token}");
+    server.ok(&release).await;
     wait_for_exit(command).await;
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    let stderr = holder.exits_with(76).await;
     assert!(stderr.contains("forced release"), "{stderr}");
-    let again = server
-        .ctl(&format!("lock release name --token {token}"))
-        .await;
+    let again = server.ctl(&release).await;
     assert_eq!(again.code, Some(1), "{again}");
 }
 
@@ -511,14 +488,12 @@ async fn a_waiter_behind_a_foreign_key_prints_how_to_remove_it() {
     waiting
         .wait_for_stderr("key \"name/state\" blocks the wait queue")
         .await;
-    let (status, stderr) = server.lock(&["--try"], "echo never").wait().await;
-    assert_eq!(status.code(), Some(75), "{stderr}");
+    let stderr = server.lock(&["--try"], "echo never").exits_with(75).await;
     assert_eq!(
         suggested_command(&stderr),
         suggested_command(&waiting.stderr())
     );
-    let removed = server.ctl(&suggested_command(&stderr)).await;
-    assert_eq!(removed.code, Some(0), "{removed}");
+    server.ok(&suggested_command(&stderr)).await;
     assert_eq!(waiting.line().await, "held");
 }
 
@@ -531,11 +506,8 @@ async fn a_waiter_behind_a_nested_lock_does_not_suggest_deleting_it() {
     waiting
         .wait_for_stderr("until \"name/more\", another lock or election, is released")
         .await;
-    assert!(
-        !waiting.stderr().contains("lock release"),
-        "{}",
-        waiting.stderr()
-    );
+    let stderr = waiting.stderr();
+    assert!(!stderr.contains("lock release"), "{stderr}");
     longer.signal(Signal::TERM);
     assert_eq!(waiting.line().await, "held");
 }
@@ -577,10 +549,7 @@ async fn a_foreign_key_is_not_shown_as_a_holder() {
     }
     let shown = server.ctl("lock show name").await;
     assert!(shown.out.contains("a waiter"), "{shown}");
-    assert_eq!(
-        server.ctl(&suggested_command(&shown.err)).await.code,
-        Some(0)
-    );
+    server.ok(&suggested_command(&shown.err)).await;
 }
 
 #[tokio::test]
@@ -592,8 +561,7 @@ async fn a_fenced_write_into_its_own_wait_queue_is_rejected() {
     assert_eq!(running.line().await, "refused");
     assert_eq!(running.line().await, "refused");
     assert_eq!(running.line().await, "OK");
-    let (status, stderr) = running.wait().await;
-    assert_eq!(status.code(), Some(0), "{stderr}");
+    let stderr = running.exits_with(0).await;
     assert!(stderr.contains("Use a key outside \"name/\""), "{stderr}");
     assert_eq!(server.ctl("get name --prefix").await.out, "name\ndata\n");
 }
@@ -626,17 +594,8 @@ async fn an_interrupted_waiter_leaves_no_key() {
     let waiting = server.lock(&[], "echo never");
     waiting.wait_for_stderr("waiting for the lock").await;
     waiting.signal(Signal::INT);
-    let (status, stderr) = waiting.wait().await;
-    assert_eq!(status.code(), Some(130), "{stderr}");
-    assert_eq!(
-        server
-            .ctl("get name/ --prefix --keys-only")
-            .await
-            .out
-            .lines()
-            .count(),
-        2
-    );
+    waiting.exits_with(130).await;
+    assert_eq!(server.queue_length().await, 1);
 }
 
 #[tokio::test]
@@ -647,8 +606,7 @@ async fn a_lock_without_a_command_is_held_until_a_signal_as_in_etcdctl() {
     assert!(key.starts_with("name/"), "{key}");
     assert_eq!(holder.line().await, "");
     holder.signal(Signal::TERM);
-    let (status, stderr) = holder.wait().await;
-    assert_eq!(status.code(), Some(0), "{stderr}");
+    holder.exits_with(0).await;
     assert_eq!(server.ctl("get name --prefix").await.out, "");
 }
 
@@ -670,14 +628,7 @@ async fn etcdctl_and_batonctl_wait_for_each_other() {
         async move { etcdctl.run(&address, &theirs, "").await }
     });
     let enqueued = async {
-        while server
-            .ctl("get name/ --prefix --keys-only")
-            .await
-            .out
-            .lines()
-            .count()
-            < 4
-        {
+        while server.queue_length().await < 2 {
             baton_test_cluster::process::poll_again().await;
         }
     };
@@ -686,8 +637,7 @@ async fn etcdctl_and_batonctl_wait_for_each_other() {
         .expect("etcdctl waits");
     let last = server.lock(&[], "echo last >> order");
     std::fs::write(server.cluster.directory().join("go"), "").expect("a file");
-    let (status, stderr) = last.wait().await;
-    assert_eq!(status.code(), Some(0), "{stderr}");
+    last.exits_with(0).await;
     assert_eq!(theirs.await.expect("the process exits").code, Some(0));
     assert_eq!(
         std::fs::read_to_string(order).expect("a file"),
@@ -748,6 +698,5 @@ async fn a_command_runs_only_while_its_batonctl_leads() {
     assert!(listener.line().await.starts_with("name/"));
     assert_eq!(listener.line().await, "b");
     second.signal(Signal::USR1);
-    let (status, stderr) = second.wait().await;
-    assert_eq!(status.code(), Some(4), "{stderr}");
+    second.exits_with(4).await;
 }

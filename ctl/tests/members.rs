@@ -15,6 +15,14 @@ fn replace(address: &str, name: &str) -> Background {
     Background::start(address, &[LONG_TIMEOUT, "member", "replace", name])
 }
 
+/// Starts `member replace`, and returns once it waits for the new member.
+async fn begin_replacing(address: &str, name: &str) -> Background {
+    let replacing = replace(address, name);
+    let waiting = "waiting for the new member";
+    replacing.wait_for_stderr(waiting).await;
+    replacing
+}
+
 #[tokio::test]
 async fn a_member_that_lost_its_disk_is_replaced_by_one_command() {
     let mut cluster = Cluster::start(&baton(), 3).await.expect("a cluster");
@@ -28,11 +36,7 @@ async fn a_member_that_lost_its_disk_is_replaced_by_one_command() {
 
     lose_disk(&mut cluster.members[2]);
     cluster.leader().await.expect("a leader");
-    let replacing = replace(&address, "m2");
-    replacing
-        .wait_for_stderr("waiting for the new member")
-        .await;
-    drop(replacing);
+    drop(begin_replacing(&address, "m2").await);
     let replacing = replace(&address, "m2");
     replacing
         .wait_for_stderr("--initial-cluster-state=existing")
@@ -40,8 +44,7 @@ async fn a_member_that_lost_its_disk_is_replaced_by_one_command() {
     let listed = format!("m2={}", cluster.members[2].peer_url());
     assert!(replacing.stderr().contains(&listed), "{listed}");
     cluster.members[2].start().expect("the server starts");
-    let (status, stderr) = replacing.wait().await;
-    assert!(status.success(), "{stderr}");
+    replacing.exits_with(0).await;
     cluster.ready().await.expect("the cluster is ready");
     let url = cluster.members[2].address();
     assert_eq!(batonctl(&url, "get k").await.out, "k\nv\n");
@@ -54,33 +57,25 @@ async fn a_learner_is_replaced_by_a_learner_and_a_misconfigured_start_is_reporte
     let ctl = async |line: &str| batonctl(&address, line).await;
     let url = cluster.another().peer_url();
     ctl(&format!("member add m1 --learner --peer-urls={url}")).await;
-    cluster.members[1].start().expect("the server starts");
-    cluster.members[1]
-        .serves()
-        .await
-        .expect("the server is ready");
-    lose_disk(&mut cluster.members[1]);
+    let learner = &mut cluster.members[1];
+    learner.start().expect("the server starts");
+    learner.serves().await.expect("the server is ready");
+    lose_disk(learner);
 
-    let replacing = replace(&address, "m1");
-    replacing
-        .wait_for_stderr("waiting for the new member")
-        .await;
+    let replacing = begin_replacing(&address, "m1").await;
     let alone = [
         format!("--initial-cluster=m1={url}"),
         "--initial-cluster-state=new".to_owned(),
         "--initial-cluster-token=other".to_owned(),
         "--force-new-cluster".to_owned(),
     ];
-    cluster.members[1]
-        .start_with(&alone)
-        .expect("the server starts");
+    learner.start_with(&alone).expect("the server starts");
     replacing
         .wait_for_stderr("was started with other flags")
         .await;
-    lose_disk(&mut cluster.members[1]);
-    cluster.members[1].start().expect("the server starts");
-    let (status, stderr) = replacing.wait().await;
-    assert!(status.success(), "{stderr}");
+    lose_disk(learner);
+    learner.start().expect("the server starts");
+    replacing.exits_with(0).await;
     let members = ctl("member list").await;
     assert!(members.out.contains(", true\n"), "{members}");
 }
@@ -90,11 +85,7 @@ async fn a_member_is_not_removed_if_its_replacement_would_be_rejected() {
     let mut cluster = Cluster::start(&lenient(), 4).await.expect("a cluster");
     let address = cluster.members[0].address();
     lose_disk(&mut cluster.members[3]);
-    let replacing = replace(&address, "m3");
-    replacing
-        .wait_for_stderr("waiting for the new member")
-        .await;
-    drop(replacing);
+    drop(begin_replacing(&address, "m3").await);
 
     lose_disk(&mut cluster.members[2]);
     let ctl = async |line: &str| batonctl(&address, line).await;
@@ -109,11 +100,7 @@ async fn a_member_is_not_removed_if_its_replacement_would_be_rejected() {
     while ctl("member list").await.out.contains("unstarted") {
         poll_again().await;
     }
-    let replacing = replace(&address, "m2");
-    replacing
-        .wait_for_stderr("waiting for the new member")
-        .await;
+    let replacing = begin_replacing(&address, "m2").await;
     cluster.members[2].start().expect("the server starts");
-    let (status, stderr) = replacing.wait().await;
-    assert!(status.success(), "{stderr}");
+    replacing.exits_with(0).await;
 }

@@ -57,8 +57,7 @@ async fn queue_commands_read_jobs_from_standard_input_and_print_them() {
 #[tokio::test]
 async fn lock_show_marks_readers_and_lock_list_hides_their_key_prefix() {
     let server = Server::start().await;
-    let read = ["lock", "--read", "l", "--", "sh", "-c", "echo; sleep 600"];
-    let mut reader = Background::start(&server.address, &read);
+    let mut reader = Background::with_script(&server.address, "lock --read l", "echo; sleep 600");
     reader.line().await;
     assert!(server.ctl("lock show l").await.out.contains("reads"));
     assert!(!server.ctl("lock list").await.out.contains("+readers"));
@@ -79,10 +78,8 @@ async fn a_semaphore_admits_commands_up_to_its_limit_in_distinct_slots() {
     let full = server.ctl("semaphore s --try -- true").await;
     assert_eq!(full.code, Some(75), "{full}");
     assert!(full.err.contains("2 of 2 permits are held"), "{full}");
-    let limit = server.ctl("semaphore limit s 3").await;
-    assert_eq!(limit.code, Some(0), "{limit}");
-    let free = server.ctl("semaphore s --try -- true").await;
-    assert_eq!(free.code, Some(0), "{free}");
+    server.ok("semaphore limit s 3").await;
+    server.ok("semaphore s --try -- true").await;
     let shown = server.ctl("semaphore show s").await.out;
     assert!(shown.starts_with("2 of 3 permits are taken\n"), "{shown}");
 }
@@ -95,18 +92,8 @@ async fn a_service_instance_is_deregistered_before_its_command_gets_sigterm() {
     // The SIGTERM handler lists the instances.
     let script =
         "trap 'exec \"$BATONCTL\" service list s' TERM; echo began; while :; do sleep 0.01; done";
-    let register = [
-        "service",
-        "register",
-        "s",
-        "a:1",
-        "--metadata=zone=x",
-        "--",
-        "sh",
-        "-c",
-        script,
-    ];
-    let mut running = Background::start(&server.address, &register);
+    let register = "service register s a:1 --metadata=zone=x";
+    let mut running = Background::with_script(&server.address, register, script);
     assert_eq!(running.line().await, "began");
     while !list().await.contains("a:1") {}
     let shown = list().await;
@@ -116,8 +103,7 @@ async fn a_service_instance_is_deregistered_before_its_command_gets_sigterm() {
     );
     running.signal(Signal::TERM);
     assert_eq!(running.line().await, "No instances of \"s\"");
-    let (status, stderr) = running.wait().await;
-    assert_eq!(status.code(), Some(0), "{stderr}");
+    running.exits_with(0).await;
 }
 
 #[tokio::test]
@@ -131,8 +117,7 @@ async fn a_background_mirror_exits_on_sigint_and_can_resume() {
     server.ctl("put from/b 1").await;
     while server.ctl("get to/b").await.out.is_empty() {}
     mirror.signal(Signal::INT);
-    let (status, stderr) = mirror.wait().await;
-    assert_eq!(status.code(), Some(130), "{stderr}");
+    let stderr = mirror.exits_with(130).await;
     // A mirror that resumes at that revision sees the deletions that it missed.
     let next = stderr.split("--rev=").nth(1).expect("a revision");
     server.ctl("del from/a").await;
@@ -164,28 +149,15 @@ async fn a_visibility_timeout_sends_sigterm_and_then_sigkill() {
     let server = Server::start().await;
     server.ctl("queue push q job").await;
     let script = "trap 'echo asked' TERM; while :; do sleep 0.01; done";
-    let pop = [
-        "queue",
-        "pop",
-        "q",
-        "--ttl=1h",
-        "--time-limit=6",
-        "--grace=3",
-        "--attempts=1",
-        "--",
-        "sh",
-        "-c",
-        script,
-    ];
-    let mut worker = Background::start(&server.address, &pop);
+    let pop = "queue pop q --ttl=1h --time-limit=6 --grace=3 --attempts=1";
+    let mut worker = Background::with_script(&server.address, pop, script);
     assert_eq!(worker.line().await, "asked");
     // A `batonctl` that is running may kill the command before its supervisor does, without this message.
     worker.signal(Signal::STOP);
     let kill = "the visibility timeout has expired: killing the command (SIGKILL)";
     worker.wait_for_stderr(kill).await;
     worker.signal(Signal::CONT);
-    let (status, stderr) = worker.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    let stderr = worker.exits_with(76).await;
     assert!(!stderr.contains("lock"), "{stderr}");
     let dead = server.ctl("queue dead q").await.out;
     assert!(dead.contains("not done within 6s"), "{dead}");
@@ -217,40 +189,20 @@ async fn the_warning_before_a_loss_names_the_kind_of_hold() {
 #[tokio::test]
 async fn a_cron_command_runs_on_schedule_until_sigterm() {
     let server = Server::start().await;
-    let arguments = [
-        "run",
-        "--singleton",
-        "--cron",
-        "* * * * * *",
-        "--",
-        "sh",
-        "-c",
-    ];
-    let script = "echo \"$BATON_CRON_TIME\"; exec sleep 600";
-    let mut running = Background::start(&server.address, &[&arguments[..], &[script]].concat());
+    let run = ["run", "--singleton", "--cron", "* * * * * *", "--"];
+    let command = ["sh", "-c", "echo \"$BATON_CRON_TIME\"; exec sleep 600"];
+    let mut running = Background::start(&server.address, &[&run[..], &command].concat());
     assert!(running.line().await.ends_with('Z'));
     running.signal(Signal::TERM);
-    let (status, stderr) = running.wait().await;
-    assert_eq!(status.code(), Some(143), "{stderr}");
+    running.exits_with(143).await;
 }
 
 #[tokio::test]
 async fn a_handover_stops_the_leaders_command_before_the_successor_leads() {
     let server = Server::start().await;
-    let campaign = |value, script| {
-        let arguments = [
-            "elect",
-            "e",
-            value,
-            "--priority=5",
-            "--ttl=1h",
-            "--grace=2m",
-            "--",
-            "sh",
-            "-c",
-            script,
-        ];
-        Background::start(&server.address, &arguments)
+    let campaign = |value: &str, script: &str| {
+        let line = format!("elect e {value} --priority=5 --ttl=1h --grace=2m");
+        Background::with_script(&server.address, &line, script)
     };
     // The fenced write in the SIGTERM handler succeeds only while this candidate leads.
     let ask = "trap '\"$BATONCTL\" put --fence last words; exit' TERM; echo leading; while :; do sleep 0.01; done";
@@ -273,8 +225,7 @@ async fn a_handover_stops_the_leaders_command_before_the_successor_leads() {
     let handed = server.ctl("elect --hand-over e new").await;
     assert_eq!(handed.out, "new leads e\n", "{handed}");
     assert_eq!(old.line().await, "OK");
-    let (status, stderr) = old.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    old.exits_with(76).await;
     assert_eq!(new.line().await, "leading");
     let plain = Background::start(&server.address, &["elect", "e", "plain"]);
     plain.wait_for_stderr("held by").await;
@@ -282,10 +233,8 @@ async fn a_handover_stops_the_leaders_command_before_the_successor_leads() {
     assert!(refused.err.contains("has no priority"), "{refused}");
     plain.signal(Signal::TERM);
     plain.wait().await;
-    let forced = server.ctl("elect --hand-over --force e better").await;
-    assert_eq!(forced.code, Some(0), "{forced}");
-    let (status, stderr) = better.wait().await;
-    assert_eq!(status.code(), Some(0), "{stderr}");
+    server.ok("elect --hand-over --force e better").await;
+    better.exits_with(0).await;
 }
 
 #[tokio::test]
@@ -293,28 +242,20 @@ async fn a_holder_reports_release_requests_and_obeys_them_only_with_yield() {
     let server = Server::start().await;
     let output = server.ctl("lock release l --ask").await;
     assert_eq!(output.code, Some(1), "{output}");
-    let hold = |flags: &[&str]| {
-        let command = ["--", "sh", "-c", "echo began; exec sleep 600"];
-        let arguments = [&["lock", "l"][..], flags, &command].concat();
-        Background::start(&server.address, &arguments)
-    };
-    let mut keeper = hold(&[]);
+    let hold = |line| Background::with_script(&server.address, line, "echo began; exec sleep 600");
+    let mut keeper = hold("lock l");
     assert_eq!(keeper.line().await, "began");
     for why in ["first", "second"] {
         let asked = server.ctl(&format!("lock release l --ask={why}")).await;
         assert_eq!(asked.out, "Asked the holder of l to release it\n");
-        keeper
-            .wait_for_stderr(&format!(
-                "another client requested the release of the lock \"l\": {why}"
-            ))
-            .await;
+        let report = format!("another client requested the release of the lock \"l\": {why}");
+        keeper.wait_for_stderr(&report).await;
     }
     keeper.signal(Signal::TERM);
-    let mut yielder = hold(&["--yield"]);
+    let mut yielder = hold("lock l --yield");
     assert_eq!(yielder.line().await, "began");
     server.ctl("lock release l --ask").await;
-    let (status, stderr) = yielder.wait().await;
-    assert_eq!(status.code(), Some(76), "{stderr}");
+    let stderr = yielder.exits_with(76).await;
     assert!(
         stderr.contains("released the lock \"l\" at another client's request"),
         "{stderr}"
@@ -331,17 +272,16 @@ async fn why_reports_a_deadlock() {
         // Lock keys contain the lease ID without leading zeros.
         leases.push(id.trim_start_matches('0').to_owned());
     }
-    let line = |lock: &'static str, lease: &str, who: &'static str| {
+    let enqueue = async |lock: &str, lease: &str, who: &str| {
         let put = format!("put --lease={lease} {lock}/{lease} {who}");
-        let server = &server;
-        async move { assert_eq!(server.ctl(&put).await.out, "OK\n") }
+        assert_eq!(server.ctl(&put).await.out, "OK\n");
     };
-    line("p", &leases[0], "ann").await;
-    line("q", &leases[1], "bob").await;
-    line("q", &leases[0], "ann").await;
+    enqueue("p", &leases[0], "ann").await;
+    enqueue("q", &leases[1], "bob").await;
+    enqueue("q", &leases[0], "ann").await;
     let why = server.ctl("why p").await.out;
     assert!(!why.contains("Deadlock"), "{why}");
-    line("p", &leases[1], "bob").await;
+    enqueue("p", &leases[1], "bob").await;
     let why = server.ctl("why p").await.out;
     let (_, deadlock) = why.split_once("Deadlock: ").expect("a deadlock report");
     for wait in ["waits for \"q\", where bob", "waits for \"p\", where ann"] {
@@ -362,8 +302,7 @@ async fn a_drained_instance_is_listed_but_not_picked_until_undone() {
         ("service drain s a:1", "draining a:1"),
         ("service drain s a:1 --undo", "ready a:1"),
     ] {
-        let changed = server.ctl(line).await;
-        assert_eq!(changed.code, Some(0), "{changed}");
+        server.ok(line).await;
         assert_eq!(watch.line().await, shown);
         assert!(server.ctl("service list s").await.out.contains("zone=x"));
         let picked = server.ctl("service pick s").await;
@@ -404,8 +343,7 @@ async fn a_member_is_in_its_group_while_its_command_runs() {
     );
     member.signal(Signal::TERM);
     assert_eq!(watch.line().await, "left a");
-    let (status, stderr) = member.wait().await;
-    assert_eq!(status.code(), Some(143), "{stderr}");
+    member.exits_with(143).await;
 }
 
 #[tokio::test]
@@ -438,16 +376,14 @@ async fn once_runs_a_command_until_it_succeeds_and_never_again() {
     let failed = server.ctl("once w -q -- false").await;
     assert_eq!(failed.code, Some(1), "{failed}");
     let script = "echo began; exec sleep 600";
-    let mut first = Background::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
+    let mut first = Background::with_script(&server.address, "once w", script);
     assert_eq!(first.line().await, "began");
     let timed_out = server.ctl("once w --timeout=10ms -- echo again").await;
     assert_eq!((timed_out.code, &*timed_out.out), (Some(75), ""));
     first.signal(Signal::TERM);
-    let (status, stderr) = first.wait().await;
-    assert_eq!(status.code(), Some(143), "{stderr}");
+    first.exits_with(143).await;
     for printed in ["done\n", "", ""] {
-        let output = server.ctl("once w -- echo done").await;
-        assert_eq!((output.code, &*output.out), (Some(0), printed), "{output}");
+        assert_eq!(server.ok("once w -- echo done").await.out, printed);
     }
     assert_eq!(server.ctl("once status w").await.out, "w is done\n");
     assert_eq!(server.ctl("once forget w").await.code, Some(0));
@@ -465,7 +401,7 @@ async fn a_once_waiter_opens_a_new_session_when_its_lease_is_revoked() {
         }
     };
     let script = "trap 'exit 0' TERM; echo began; while :; do sleep 0.01; done";
-    let mut first = Background::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
+    let mut first = Background::with_script(&server.address, "once w", script);
     assert_eq!(first.line().await, "began");
     let working = leases(1).await;
     let waiter = Background::start(&server.address, &["once", "w", "--", "echo", "again"]);
@@ -476,10 +412,8 @@ async fn a_once_waiter_opens_a_new_session_when_its_lease_is_revoked() {
     server.ctl(&format!("lease revoke {lost}")).await;
     while leases(2).await == both {}
     first.signal(Signal::TERM);
-    let (status, stderr) = first.wait().await;
-    assert_eq!(status.code(), Some(0), "{stderr}");
-    let (status, stderr) = waiter.wait().await;
-    assert_eq!(status.code(), Some(0), "{stderr}");
+    first.exits_with(0).await;
+    let stderr = waiter.exits_with(0).await;
     assert_eq!(stderr.matches("already completed").count(), 1, "{stderr}");
 }
 
@@ -490,12 +424,7 @@ async fn once_shares_the_output_of_the_first_run() {
         "once w --share -- echo first",
         "once w --share -- echo second",
     ] {
-        let output = server.ctl(line).await;
-        assert_eq!(
-            (output.code, &*output.out),
-            (Some(0), "first\n"),
-            "{output}"
-        );
+        assert_eq!(server.ok(line).await.out, "first\n");
     }
     let more = server
         .ctl("once m --share -- head -c 1048577 /dev/zero")
@@ -531,17 +460,7 @@ async fn why_lists_the_busy_and_waiting_workers_of_a_queue() {
     assert_eq!(output, "Nobody has a job of \"q\", or waits for one\n");
     let job = server.ctl("queue push q job").await.out;
     let script = "echo began; exec sleep 600";
-    let work = [
-        "queue",
-        "pop",
-        "q",
-        "--label=alice",
-        "--",
-        "sh",
-        "-c",
-        script,
-    ];
-    let mut worker = Background::start(&server.address, &work);
+    let mut worker = Background::with_script(&server.address, "queue pop q --label=alice", script);
     assert_eq!(worker.line().await, "began");
     let list = server.ctl("queue list q").await.out;
     assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");

@@ -8,7 +8,9 @@ use std::process::Command;
 
 use baton_test_cluster::process::{Cluster, Member, poll_again};
 use support::background::Background;
-use support::{LIMIT, LONG_TIMEOUT, Output, Tool, baton, etcd, lenient, lose_disk, restore, save};
+use support::{
+    LIMIT, LONG_TIMEOUT, Output, Tool, baton, etcd, lenient, lose_disk, restore, save, single, stop,
+};
 
 /// Starts the member, waits until it exits, and returns its fatal error.
 async fn fatal_error(member: &mut Member, flags: &[String]) -> String {
@@ -53,6 +55,23 @@ async fn backup(cluster: &Cluster) -> PathBuf {
     save(&Tool::batonctl(), cluster).await
 }
 
+/// Starts a member, and waits until every running member serves.
+async fn start(cluster: &mut Cluster, index: usize, flags: &[String]) {
+    let member = &mut cluster.members[index];
+    member.start_with(flags).expect("the server starts");
+    cluster.ready().await.expect("the cluster is ready");
+}
+
+/// Removes member `index` from the cluster through member `via`, and waits until it has exited.
+async fn remove(cluster: &mut Cluster, index: usize, via: usize) {
+    let status = cluster.members[index].client().status().await;
+    let header = status.expect("a status").header.expect("a header");
+    let line = format!("member remove {:x}", header.member_id);
+    batonctl(&cluster.members[via], &line).await;
+    let ended = cluster.members[index].ended(LIMIT).await;
+    ended.expect("the member exits");
+}
+
 async fn assert_has_key(member: &Member) {
     assert_eq!(batonctl(member, "get k").await.out, "k\nv\n");
 }
@@ -61,18 +80,11 @@ async fn assert_has_key(member: &Member) {
 async fn restore_as_advised(message: &str, cluster: &mut Cluster, file: &Path) {
     let new = cluster.directory().join("new");
     let (file, new) = (file.display().to_string(), new.display().to_string());
-    let command = suggested_command(
-        message,
-        "snapshot restore",
-        &[("FILE", &file), ("NEW", &new)],
-    );
+    let values = [("FILE", &*file), ("NEW", &*new)];
+    let command = suggested_command(message, "snapshot restore", &values);
     let output = Tool::batonctl().run_without_endpoint(&command).await;
     assert_eq!(output.code, Some(0), "{output}");
-    let member = &mut cluster.members[0];
-    member
-        .start_with(&[format!("--data-dir={new}")])
-        .expect("the server starts");
-    cluster.ready().await.expect("the server is ready");
+    start(cluster, 0, &[format!("--data-dir={new}")]).await;
     assert_has_key(&cluster.members[0]).await;
 }
 
@@ -113,10 +125,7 @@ async fn a_member_that_lost_acknowledged_data_is_replaced() {
         "no identity",
         "an older copy",
     ] {
-        cluster.members[2]
-            .terminate()
-            .await
-            .expect("the member exits");
+        stop(&mut cluster.members[2]).await;
         match damage {
             "no data" => fs::remove_dir_all(&data).expect("removed"),
             "no log" => fs::remove_dir_all(data.join("member/log")).expect("removed"),
@@ -124,8 +133,7 @@ async fn a_member_that_lost_acknowledged_data_is_replaced() {
             "no identity" => fs::write(data.join("member/meta.json"), "{").expect("written"),
             _ => {
                 copy(&data, &old);
-                cluster.members[2].start().expect("the server starts");
-                cluster.ready().await.expect("the server is ready");
+                start(&mut cluster, 2, &[]).await;
                 // Once the last put returns, the leader knows that this member has persisted the first.
                 let client = cluster.members[2].client();
                 for n in 0..30 {
@@ -170,10 +178,7 @@ async fn a_single_member_recovers_from_a_backup() {
             damage_log(&cluster.members[0]);
         } else {
             purge_log(&cluster.members[0]).await;
-            cluster.members[0]
-                .terminate()
-                .await
-                .expect("the member exits");
+            stop(&mut cluster.members[0]).await;
             match damage {
                 "no state" => fs::remove_dir_all(state(&data)).expect("removed"),
                 _ => fs::write(state(&data).join("version"), "nonsense").expect("written"),
@@ -208,10 +213,7 @@ async fn a_member_that_lost_its_state_and_member_list_recovers_from_its_flags() 
     let mut cluster = Cluster::start(&program, 3).await.expect("a cluster");
     batonctl(&cluster.members[0], "put k v").await;
     purge_log(&cluster.members[2]).await;
-    cluster.members[2]
-        .terminate()
-        .await
-        .expect("the member exits");
+    stop(&mut cluster.members[2]).await;
     let data = cluster.members[2].data_directory();
     fs::remove_file(data.join("member/members.json")).expect("removed");
     fs::remove_dir_all(state(&data)).expect("removed");
@@ -219,8 +221,7 @@ async fn a_member_that_lost_its_state_and_member_list_recovers_from_its_flags() 
     let message = fatal_error(&mut cluster.members[2], &without).await;
     let flags = "--initial-cluster and --initial-cluster-token of its first start";
     assert!(message.contains(flags), "{message}");
-    cluster.members[2].start().expect("the server starts");
-    cluster.ready().await.expect("the server is ready");
+    start(&mut cluster, 2, &[]).await;
     assert_has_key(&cluster.members[2]).await;
 }
 
@@ -230,25 +231,11 @@ async fn an_unknown_member_is_added_and_a_removed_one_is_added_again() {
     batonctl(&cluster.members[0], "put k v").await;
     cluster.another();
     let message = fatal_error(&mut cluster.members[1], &[]).await;
-    batonctl(
-        &cluster.members[0],
-        &suggested_command(&message, "member add", &[]),
-    )
-    .await;
-    cluster.members[1].start().expect("the server starts");
-    cluster.ready().await.expect("the cluster is ready");
+    let add = suggested_command(&message, "member add", &[]);
+    batonctl(&cluster.members[0], &add).await;
+    start(&mut cluster, 1, &[]).await;
 
-    let status = cluster.members[1]
-        .client()
-        .status()
-        .await
-        .expect("a status");
-    let id = status.header.expect("a header").member_id;
-    batonctl(&cluster.members[0], &format!("member remove {id:x}")).await;
-    cluster.members[1]
-        .ended(LIMIT)
-        .await
-        .expect("the member exits");
+    remove(&mut cluster, 1, 0).await;
     let message = cluster.members[1].log_tail();
     assert!(
         message.contains("with an empty data directory"),
@@ -256,14 +243,10 @@ async fn an_unknown_member_is_added_and_a_removed_one_is_added_again() {
     );
     let url = cluster.members[1].peer_url();
     let values = [("NAME", "m1"), ("URL", &url)];
-    batonctl(
-        &cluster.members[0],
-        &suggested_command(&message, "member add", &values),
-    )
-    .await;
+    let add = suggested_command(&message, "member add", &values);
+    batonctl(&cluster.members[0], &add).await;
     fs::remove_dir_all(cluster.members[1].data_directory()).expect("removed");
-    cluster.members[1].start().expect("the server starts");
-    cluster.ready().await.expect("the cluster is ready");
+    start(&mut cluster, 1, &[]).await;
     assert_has_key(&cluster.members[1]).await;
 }
 
@@ -275,24 +258,10 @@ async fn the_last_member_recovers_from_a_lost_identity_with_force_new_cluster() 
     let url = cluster.another().peer_url();
     let add = format!("member add m1 --peer-urls={url}");
     batonctl(&cluster.members[0], &add).await;
-    cluster.members[1].start().expect("the server starts");
-    cluster.ready().await.expect("the cluster is ready");
-    let status = cluster.members[0]
-        .client()
-        .status()
-        .await
-        .expect("a status");
-    let id = status.header.expect("a header").member_id;
-    batonctl(&cluster.members[1], &format!("member remove {id:x}")).await;
-    cluster.members[0]
-        .ended(LIMIT)
-        .await
-        .expect("the member exits");
+    start(&mut cluster, 1, &[]).await;
+    remove(&mut cluster, 0, 1).await;
 
-    cluster.members[1]
-        .terminate()
-        .await
-        .expect("the member exits");
+    stop(&mut cluster.members[1]).await;
     let meta = cluster.members[1].data_directory().join("member/meta.json");
     fs::write(&meta, "{").expect("written");
     let message = fatal_error(&mut cluster.members[1], &[]).await;
@@ -305,22 +274,15 @@ async fn the_last_member_recovers_from_a_lost_identity_with_force_new_cluster() 
         "--initial-cluster=",
         "--initial-cluster-state=new",
     ];
-    cluster.members[1]
-        .start_with(&flags.map(str::to_owned))
-        .expect("the server starts");
-    cluster.ready().await.expect("the server is ready");
+    start(&mut cluster, 1, &flags.map(str::to_owned)).await;
     assert_has_key(&cluster.members[1]).await;
-    cluster.members[1]
-        .terminate()
-        .await
-        .expect("the member exits");
-    cluster.members[1].start().expect("the server starts");
-    cluster.ready().await.expect("a normal restart");
+    stop(&mut cluster.members[1]).await;
+    start(&mut cluster, 1, &[]).await;
 }
 
 #[tokio::test]
 async fn members_restored_from_different_backups_form_a_cluster_from_the_same_one() {
-    let source = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let source = single().await;
     let file = backup(&source).await;
     let later = source.directory().join("later");
     fs::rename(&file, &later).expect("renamed");
@@ -337,15 +299,14 @@ async fn members_restored_from_different_backups_form_a_cluster_from_the_same_on
     }
     lose_disk(&mut cluster.members[1]);
     restore(&Tool::batonctl(), &cluster.members[1], &file, "").await;
-    cluster.members[1].start().expect("the server starts");
-    cluster.ready().await.expect("the cluster is ready");
+    start(&mut cluster, 1, &[]).await;
     assert_has_key(&cluster.members[1]).await;
 }
 
 #[tokio::test]
 async fn a_partial_or_damaged_restore_is_repeated() {
     for is_partial in [true, false] {
-        let mut cluster = Cluster::start(&baton(), 1).await.expect("a cluster");
+        let mut cluster = single().await;
         let file = backup(&cluster).await;
         cluster.members[0].kill();
         let data = cluster.members[0].data_directory();
@@ -366,9 +327,7 @@ async fn a_partial_or_damaged_restore_is_repeated() {
 
 #[tokio::test]
 async fn a_missing_discovery_size_is_set() {
-    let service = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let service = single().await;
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let flags = [
         "--initial-cluster=".to_owned(),
@@ -379,10 +338,7 @@ async fn a_missing_discovery_size_is_set() {
     let line = suggested_command(&message, "--endpoints", &[("NUMBER", "1")]);
     let output = Tool::batonctl().run_without_endpoint(&line).await;
     assert_eq!(output.out, "OK\n", "{output}");
-    cluster.members[0]
-        .start_with(&flags)
-        .expect("the server starts");
-    cluster.ready().await.expect("the server is ready");
+    start(&mut cluster, 0, &flags).await;
 }
 
 #[tokio::test]
@@ -390,23 +346,16 @@ async fn an_etcd_data_directory_is_migrated() {
     let Some(etcd) = etcd() else { return };
     let mut theirs = Cluster::start(&etcd, 1).await.expect("the server starts");
     batonctl(&theirs.members[0], "put k v").await;
-    theirs.members[0]
-        .terminate()
-        .await
-        .expect("the member exits");
+    stop(&mut theirs.members[0]).await;
     let mut ours = Cluster::new(&baton(), 1).expect("a directory");
     let data = theirs.members[0].data_directory();
     let flags = [format!("--data-dir={}", data.display())];
     let message = fatal_error(&mut ours.members[0], &flags).await;
-    theirs.members[0].start().expect("the server starts");
-    theirs.ready().await.expect("etcd restarts");
+    start(&mut theirs, 0, &[]).await;
     let file = theirs.directory().join("backup");
     let name = file.display().to_string();
     let line = suggested_command(&message, "snapshot save", &[("FILE", &name)]);
     batonctl(&theirs.members[0], &line).await;
-    theirs.members[0]
-        .terminate()
-        .await
-        .expect("the member exits");
+    stop(&mut theirs.members[0]).await;
     restore_as_advised(&message, &mut ours, &file).await;
 }

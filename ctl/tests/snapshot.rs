@@ -6,21 +6,22 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::pin::pin;
 
+use baton_client::{Delete, Get};
 use baton_proto::authpb::permission::Type;
 use baton_proto::authpb::{Permission, UserAddOptions};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{AddGuardRequest, Guard, ListGuardsRequest};
+use baton_recipes_core::txn;
 use baton_snapshot::{Change, Contents, Database, bucket};
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Program, poll_again};
 use bytes::Bytes;
 use pb::auth_client::AuthClient;
-use pb::request_op::Request;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::{LIMIT, LONG_TIMEOUT, Tool, baton, etcd, lenient, lose_disk, restore, save};
+use support::{LIMIT, LONG_TIMEOUT, Tool, baton, etcd, lenient, lose_disk, restore, save, single};
 use tonic::transport::Channel;
 
 /// A server's contents, as its API reports them.
@@ -84,13 +85,14 @@ fn auth(client: &Client) -> AuthClient<Channel> {
 }
 
 async fn all_keys(client: &Client, revision: i64) -> Result<pb::RangeResponse, tonic::Status> {
-    let request = pb::RangeRequest {
-        key: Bytes::from_static(b"\0"),
-        range_end: Bytes::from_static(b"\0"),
-        revision,
-        ..pb::RangeRequest::default()
-    };
+    let request = Get::range("\0", "\0").revision(revision).request;
     Ok(client.kv().range(request).await?.into_inner())
+}
+
+async fn assert_compacted(client: &Client, revision: i64) {
+    let error = all_keys(client, revision).await;
+    let error = error.expect_err("the revision is compacted");
+    assert!(error.message().contains("compacted"), "{error}");
 }
 
 /// Makes over 10,000 random changes, with leases, compactions, users and roles. Returns two old revisions that are readable.
@@ -122,32 +124,19 @@ async fn fill(client: &Client, seed: u64) -> Vec<i64> {
         for _ in 0..random.random_range(1..40) {
             let key = Bytes::from(format!("key/{:04}", random.random_range(0..900)));
             let op = if random.random_bool(0.2) {
-                Request::RequestDeleteRange(pb::DeleteRangeRequest {
-                    key: key.clone(),
-                    ..pb::DeleteRangeRequest::default()
-                })
+                txn::delete(&key)
             } else {
                 let bytes = match random.random_range(0..50) {
                     0 => random.random_range(0..20_000),
                     _ => random.random_range(0..100),
                 };
                 let lease = random.random_range(0..3 * leases.len());
-                Request::RequestPut(pb::PutRequest {
-                    key: key.clone(),
-                    value: vec![random.random(); bytes].into(),
-                    lease: leases.get(lease).copied().unwrap_or(0),
-                    ..pb::PutRequest::default()
-                })
+                let lease = leases.get(lease).copied().unwrap_or(0);
+                txn::put(&key, vec![random.random(); bytes].into(), lease)
             };
             ops.insert(key, op);
         }
-        let success = ops
-            .into_values()
-            .map(|op| pb::RequestOp { request: Some(op) });
-        let txn = pb::TxnRequest {
-            success: success.collect(),
-            ..pb::TxnRequest::default()
-        };
+        let txn = txn::when(Vec::new(), ops.into_values().collect());
         client.kv().txn(txn).await.expect("a transaction");
     }
     add_users(client).await;
@@ -230,9 +219,7 @@ async fn etcd_restores_a_backup_of_baton() {
     let (Some(etcd), Some(etcdctl)) = (etcd(), Tool::etcdctl()) else {
         return;
     };
-    let source = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let source = single().await;
     let client = source.members[0].client();
     let older = fill(&client, 1).await;
     guard(&client).await.expect("it has guards");
@@ -246,20 +233,10 @@ async fn etcd_restores_a_backup_of_baton() {
     let copy = restored(&etcd, 1, &etcdctl, &file).await;
     let client = copy.members[0].client();
     assert_eq!(Content::of(&client, &older).await, expected);
-    let error = all_keys(&client, older[0] - 1).await;
-    assert!(
-        error
-            .expect_err("the revision is compacted")
-            .message()
-            .contains("compacted")
-    );
+    assert_compacted(&client, older[0] - 1).await;
 
     // Deletions make bbolt merge pages, which panics if the tree violates its invariants.
-    let delete = pb::DeleteRangeRequest {
-        key: Bytes::from_static(b"key/01"),
-        range_end: Bytes::from_static(b"key/08"),
-        ..pb::DeleteRangeRequest::default()
-    };
+    let delete = Delete::range("key/01", "key/08").request;
     client.kv().delete_range(delete).await.expect("deleted");
     let revision = client.revision().await.expect("a revision");
     let compact = pb::CompactionRequest {
@@ -290,13 +267,7 @@ async fn baton_restores_backups_of_etcd_and_of_baton() {
             assert_eq!(found.len(), usize::from(has_guard), "{found:?}");
         }
         let client = copy.members[0].client();
-        let error = all_keys(&client, older[0] - 1).await;
-        assert!(
-            error
-                .expect_err("the revision is compacted")
-                .message()
-                .contains("compacted")
-        );
+        assert_compacted(&client, older[0] - 1).await;
         client.put("after", "all").await.expect("a put");
         // The restored state and later log entries survive a restart.
         copy.members[1].kill();
@@ -314,30 +285,18 @@ async fn baton_restores_backups_of_etcd_and_of_baton() {
 /// Each transaction writes the same increasing value to two keys.
 #[tokio::test]
 async fn a_backup_taken_during_writes_is_consistent() {
-    let source = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let source = single().await;
     let client = source.members[0].client();
     for key in 0..100 {
-        client
-            .put(format!("large/{key}"), vec![b'x'; 100_000])
-            .await
-            .expect("a put");
+        let put = client.put(format!("large/{key}"), vec![b'x'; 100_000]);
+        put.await.expect("a put");
     }
     let started = tokio::sync::Notify::new();
     let writing = async {
         for value in 0_u64.. {
-            let puts = ["a", "b"].map(|key| pb::RequestOp {
-                request: Some(Request::RequestPut(pb::PutRequest {
-                    key: key.into(),
-                    value: value.to_be_bytes().to_vec().into(),
-                    ..pb::PutRequest::default()
-                })),
-            });
-            let txn = pb::TxnRequest {
-                success: puts.into(),
-                ..pb::TxnRequest::default()
-            };
+            let value = Bytes::copy_from_slice(&value.to_be_bytes());
+            let puts = ["a", "b"].map(|key| txn::put(&Bytes::from(key), value.clone(), 0));
+            let txn = txn::when(Vec::new(), puts.into());
             client.kv().txn(txn).await.expect("a transaction");
             started.notify_one();
         }
@@ -370,9 +329,7 @@ async fn a_backup_taken_during_writes_is_consistent() {
 
 #[tokio::test]
 async fn a_bumped_revision_never_goes_back() {
-    let source = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let source = single().await;
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let file = save(&Tool::batonctl(), &source).await;
@@ -385,13 +342,7 @@ async fn a_bumped_revision_never_goes_back() {
     copy.ready().await.expect("the server is ready");
     let client = copy.members[0].client();
     assert_eq!(client.revision().await.expect("a revision"), before + 1000);
-    let error = all_keys(&client, before + 500).await;
-    assert!(
-        error
-            .expect_err("the revision is compacted")
-            .message()
-            .contains("compacted")
-    );
+    assert_compacted(&client, before + 500).await;
     let keys = all_keys(&client, 0).await.expect("keys").kvs;
     assert_eq!((keys.len(), keys[0].mod_revision), (1, before));
     assert_eq!(client.put("k", "w").await.expect("a put"), before + 1001);
@@ -400,9 +351,7 @@ async fn a_bumped_revision_never_goes_back() {
 /// A restored cluster's ID does not derive from the flags, so the empty member looks like part of a new cluster.
 #[tokio::test]
 async fn a_restored_member_that_lost_its_disk_is_rejected_and_can_be_replaced() {
-    let source = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let source = single().await;
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let tool = Tool::batonctl();
@@ -436,9 +385,7 @@ async fn a_restored_member_that_lost_its_disk_is_rejected_and_can_be_replaced() 
 
 #[tokio::test]
 async fn a_restore_survives_a_crash_during_the_first_start() {
-    let source = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let source = single().await;
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let expected = Content::of(&client, &[]).await;
@@ -531,19 +478,14 @@ async fn the_server_does_not_start_on_a_partial_restore() {
     member.start().expect("the server starts");
     let ended = member.ended(LIMIT).await.expect("the process exits");
     assert!(!ended.success());
-    assert!(
-        member.log_tail().contains("batonctl snapshot restore"),
-        "{}",
-        member.log_tail()
-    );
+    let log = member.log_tail();
+    assert!(log.contains("batonctl snapshot restore"), "{log}");
 }
 
 /// Otherwise, saving to `/dev/null` would replace the device for the whole system.
 #[tokio::test]
 async fn a_backup_replaces_only_regular_files() {
-    let source = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let source = single().await;
     let pipe = source.directory().join("pipe");
     let made = std::process::Command::new("mkfifo").arg(&pipe).status();
     assert!(made.expect("mkfifo can be run").success());
@@ -557,9 +499,7 @@ async fn a_backup_replaces_only_regular_files() {
 
 #[tokio::test]
 async fn two_processes_never_write_to_one_backup() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = single().await;
     let part = cluster.directory().join("backup.part");
     let other = std::fs::File::create(&part).expect("a file");
     other.lock().expect("a file lock");
@@ -576,9 +516,7 @@ async fn two_processes_never_write_to_one_backup() {
 
 #[tokio::test]
 async fn the_newest_of_many_backups_are_kept() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = single().await;
     let directory = cluster.directory().join("backups");
     std::fs::create_dir(&directory).expect("a directory");
     // Unrelated files that sort first and last.

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use support::background::Background;
 use support::proxy::truncating;
-use support::{Tool, baton};
+use support::{Tool, baton, single};
 
 /// For commands that retry until they time out. One attempt must complete, because the message reports its error.
 const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
@@ -16,9 +16,7 @@ const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
 /// The kernel accepts connections for a suspended process, which never responds.
 #[tokio::test]
 async fn commands_time_out_with_a_remedy_if_the_member_is_suspended() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = single().await;
     let member = &cluster.members[0];
     let file = cluster.directory().join("backup");
     let save = format!("snapshot save {}", file.display());
@@ -51,16 +49,12 @@ async fn commands_time_out_with_a_remedy_if_the_member_is_suspended() {
 
 #[tokio::test]
 async fn an_interrupted_snapshot_download_leaves_no_partial_file() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = single().await;
     let member = &cluster.members[0];
     let client = member.client();
     for key in 0..4 {
-        client
-            .put(format!("k{key}"), vec![b'x'; 1 << 20])
-            .await
-            .expect("a put");
+        let put = client.put(format!("k{key}"), vec![b'x'; 1 << 20]);
+        put.await.expect("a put");
     }
     let file = cluster.directory().join("backup");
     let part = cluster.directory().join("backup.part");
@@ -68,8 +62,7 @@ async fn an_interrupted_snapshot_download_leaves_no_partial_file() {
 
     let address = truncating(member.address(), 2 << 20, true).await;
     let save = Background::start(&address, &["snapshot", "save", name]);
-    let (status, stderr) = save.wait().await;
-    assert_eq!(status.code(), Some(5), "{stderr}");
+    let stderr = save.exits_with(5).await;
     assert!(stderr.contains("retry, or choose another"), "{stderr}");
     assert!(!part.exists() && !file.exists());
 
@@ -79,21 +72,15 @@ async fn an_interrupted_snapshot_download_leaves_no_partial_file() {
         poll_again().await;
     }
     save.signal(Signal::INT);
-    let (status, stderr) = save.wait().await;
-    assert_eq!(status.code(), Some(130), "{stderr}");
+    save.exits_with(130).await;
     assert!(!part.exists() && !file.exists());
 }
 
 #[tokio::test]
 async fn a_watch_reports_an_outage_and_resumes() {
-    let mut cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
-    cluster.members[0]
-        .client()
-        .put("k", "1")
-        .await
-        .expect("a put");
+    let mut cluster = single().await;
+    let put = cluster.members[0].client().put("k", "1").await;
+    put.expect("a put");
     let mut watch = Background::start(&cluster.members[0].address(), &["watch", "k", "--rev=1"]);
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "1"]);
@@ -102,11 +89,8 @@ async fn a_watch_reports_an_outage_and_resumes() {
     cluster.members[0].start().expect("the server starts");
     watch.wait_for_stderr("the watch has resumed").await;
     cluster.ready().await.expect("the server is ready");
-    cluster.members[0]
-        .client()
-        .put("k", "2")
-        .await
-        .expect("a put");
+    let put = cluster.members[0].client().put("k", "2").await;
+    put.expect("a put");
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "2"]);
 }
@@ -166,9 +150,7 @@ async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
 
 #[tokio::test]
 async fn the_error_for_a_wrong_port_or_scheme_names_the_right_one() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = single().await;
     let (clients, members) = (&cluster.members[0].url(), cluster.members[0].peer_url());
     let encrypted = clients.replace("http://", "https://");
     let (tool, line) = (Tool::batonctl(), format!("{FAILURE_TIMEOUT} get k"));

@@ -23,6 +23,12 @@ impl Background {
         Self::start_program(env!("CARGO_BIN_EXE_batonctl"), endpoint, arguments)
     }
 
+    /// Starts `batonctl LINE -- sh -c SCRIPT`. Spaces separate the words of `line`.
+    pub fn with_script(endpoint: &str, line: &str, script: &str) -> Self {
+        let words: Vec<&str> = line.split(' ').chain(["--", "sh", "-c", script]).collect();
+        Self::start(endpoint, &words)
+    }
+
     /// Starts a wrapper, such as a shell, that execs `$BATONCTL`.
     pub fn start_program(program: &str, endpoint: &str, arguments: &[&str]) -> Self {
         // Children inherit ignored signals: SIGHUP under nohup, SIGINT and SIGQUIT in a background job. `env` resets them and
@@ -101,6 +107,13 @@ impl Background {
         let status = status.unwrap_or_else(|_| panic!("the process hangs: {}", self.stderr()));
         let _ = tokio::time::timeout(LIMIT, &mut self.reader).await;
         (status.expect("a status"), self.stderr())
+    }
+
+    /// Waits for the process to exit, asserts its exit code, and returns its standard error.
+    pub async fn exits_with(self, code: i32) -> String {
+        let (status, stderr) = self.wait().await;
+        assert_eq!(status.code(), Some(code), "{stderr}");
+        stderr
     }
 
     /// Waits until the process sleeps, by which time it has handled its pending signals.

@@ -57,6 +57,11 @@ pub fn lenient() -> Program {
     baton().flag("--strict-reconfig-check=false")
 }
 
+/// Starts a single-member cluster of [`baton`] with default flags.
+pub async fn single() -> Cluster {
+    Cluster::start(&baton(), 1).await.expect("a cluster")
+}
+
 /// A single-member cluster for tests that never restart it.
 pub struct Server {
     pub cluster: Cluster,
@@ -75,6 +80,18 @@ impl Server {
     pub async fn ctl(&self, line: &str) -> Output {
         Tool::batonctl().run(&self.address, line, "").await
     }
+
+    /// Runs `batonctl` against this server, and asserts that it succeeds.
+    pub async fn ok(&self, line: &str) -> Output {
+        let output = self.ctl(line).await;
+        assert_eq!(output.code, Some(0), "{line}: {output}");
+        output
+    }
+}
+
+/// Stops a member with SIGTERM, and waits until it has exited.
+pub async fn stop(member: &mut Member) {
+    member.terminate().await.expect("the member exits");
 }
 
 /// Kills a member and deletes its data directory.
