@@ -14,13 +14,9 @@ use crate::support::{Server, on_both, puts};
 on_both! {
     async fn an_addition_in_flight_when_the_session_ends_has_an_unknown_outcome(server: Server) {
         const ALL: &str = "baton.recipes/counter/";
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(600)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
         let counter = session.counter("c").unwrap();
-        proxy.rule(|path, message| match puts(path, message, ALL) {
-            true => Action::Delay(Duration::from_secs(600)),
-            false => Action::Pass,
-        });
+        proxy.always(Action::Delay(Duration::from_secs(600)), |path, message| puts(path, message, ALL));
         let adding = tokio::spawn(async move { counter.add(1).await });
         server.wait_for_count(ALL, 1).await;
         session.close().await.unwrap();

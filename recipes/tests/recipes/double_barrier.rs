@@ -261,8 +261,7 @@ on_both! {
             left.await.unwrap().unwrap();
         }
         let again = entering(&server, &barriers[0], 1).await;
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         assert_eq!(server.count(READY).await, 0);
         assert!(!again.is_finished());
     }
@@ -366,8 +365,7 @@ on_both! {
         let waiting = entering(&server, &barrier, 1).await;
         waiting.abort();
         server.wait_for_count(MEMBERS, 0).await;
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         assert_eq!(server.count(MEMBERS).await, 0);
     }
 
@@ -398,14 +396,10 @@ on_both! {
     }
 
     async fn a_session_that_cannot_delete_its_member_key_is_not_renewed(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3)).await;
         let barrier = session.double_barrier("stage", ["a"], "a").unwrap();
         let inside = barrier.enter().await.unwrap();
-        proxy.rule(|path, message| match deletes(path, message, MEMBERS) {
-            true => Action::Deny,
-            false => Action::Pass,
-        });
+        proxy.always(Action::Deny, |path, message| deletes(path, message, MEMBERS));
         drop(inside);
         session.lost().await;
         server.wait_for_count(MEMBERS, 0).await;

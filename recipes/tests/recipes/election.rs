@@ -21,13 +21,9 @@ async fn candidate(session: &Session, value: &str) -> JoinHandle<Result<Leadersh
 
 on_both! {
     async fn a_cancelled_campaign_leaves_no_candidate(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         let leadership = server.session().await.election("e").campaign("a").await.unwrap();
-        proxy.rule(|path, message| match puts(path, message, "e/") {
-            true => Action::DropResponse,
-            false => Action::Pass,
-        });
+        proxy.always(Action::DropResponse, |path, message| puts(path, message, "e/"));
         // Drop the campaign only once its key exists, or the key could appear after the next check.
         tokio::select! {
             _ = session.election("e").campaign("b").into_future() => panic!("the campaign ended"),
@@ -71,8 +67,7 @@ on_both! {
     }
 
     async fn an_observer_resyncs_after_a_compaction(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let observing = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, observing) = server.proxied_session(Duration::from_secs(30)).await;
         let a = server.session().await;
         let first = a.election("e").campaign("1").await.unwrap();
         let mut events = observing.election("e").observe();
@@ -204,8 +199,7 @@ on_both! {
     async fn a_latch_tracks_its_key_whichever_request_fails(server: Server) {
         for at in 0..8 {
             for action in [true, false] {
-                let (proxy, client) = server.proxy().await;
-                let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+                let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
                 let calls = AtomicUsize::new(0);
                 proxy.rule(move |_, _| match calls.fetch_add(1, Ordering::SeqCst) {
                     call if call != at => Action::Pass,
@@ -233,15 +227,11 @@ on_both! {
     }
 
     async fn a_closed_latch_leaves_no_candidate(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         let leader = server.session().await.election("e").campaign("first").await.unwrap();
         let latch = session.election("e").latch("second");
         server.wait_for_count("e/", 2).await;
-        proxy.rule(|path, message| match deletes(path, message, "e/") {
-            true => Action::Delay(Duration::from_millis(100)),
-            false => Action::Pass,
-        });
+        proxy.always(Action::Delay(Duration::from_millis(100)), |path, message| deletes(path, message, "e/"));
         latch.close().await;
         assert_eq!(server.count("e/").await, 1);
         leader.resign().await.unwrap();

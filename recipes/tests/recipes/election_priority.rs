@@ -55,8 +55,7 @@ on_both! {
     }
 
     async fn a_handover_succeeds_when_its_response_is_lost(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let a = Session::open(&client, Duration::from_secs(60)).await.unwrap();
+        let (proxy, a) = server.proxied_session(Duration::from_secs(60)).await;
         let b = server.session().await;
         let first = a.election("p").campaign("a").await.unwrap();
         let next = candidate(&server, &b, "b", 0).await;
@@ -66,17 +65,13 @@ on_both! {
     }
 
     async fn a_successor_that_withdraws_during_the_handover_leaves_no_key(server: Server) {
-        let (proxy, client) = server.proxy().await;
         let a = server.session().await;
-        let b = Session::open(&client, Duration::from_secs(600)).await.unwrap();
+        let (proxy, b) = server.proxied_session(Duration::from_secs(600)).await;
         let first = a.election("p").campaign("a").await.unwrap();
         let next = candidate(&server, &b, "b", 0).await;
         let (open, gate) = watch::channel(false);
         // Keep the successor from acknowledging the handover.
-        proxy.rule(move |path, message| match puts(path, message, "p/") {
-            true => Action::After(gate.clone()),
-            false => Action::Pass,
-        });
+        proxy.always(Action::After(gate), |path, message| puts(path, message, "p/"));
         first.hand_over(b.id()).await.unwrap();
         next.abort();
         server.wait_for_count("p/", 0).await;

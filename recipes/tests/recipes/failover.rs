@@ -30,12 +30,9 @@ async fn count_under_the_lock(client: &Client, turns: usize, done: &watch::Sende
             std::str::from_utf8(&pair.value).unwrap().parse().unwrap()
         });
         let revision = pair.map_or(0, |pair| pair.mod_revision);
+        let unchanged = Compare::mod_revision("counter", CompareResult::Equal, revision);
         let txn = Txn::new()
-            .when(Compare::mod_revision(
-                "counter",
-                CompareResult::Equal,
-                revision,
-            ))
+            .when(unchanged)
             .then(Put::new("counter", (before + 1).to_string()));
         // Every retry has the same comparison, so at most one commits, however late it arrives.
         let mut is_retry = false;
@@ -84,15 +81,8 @@ async fn a_lock_outlives_the_leader(program: Program) {
         count_under_the_lock(&client, TURNS, &done),
         count_under_the_lock(&client, TURNS, &done),
     );
-    let counter = server
-        .client
-        .get("counter")
-        .await
-        .unwrap()
-        .kvs
-        .pop()
-        .unwrap();
-    assert_eq!(counter.value, (a + b).to_string());
+    let counter = client.get("counter").await.unwrap();
+    assert_eq!(counter.kvs[0].value, (a + b).to_string());
     assert!(guard.is_held() && !waiter.is_finished());
     guard.release().await.unwrap();
     let guard = waiter.await.unwrap().unwrap();

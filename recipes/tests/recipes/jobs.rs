@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use baton_client::{Get, Put};
-use baton_recipes::{Error, Job, LossReason, NewJob, Queue, Session};
+use baton_recipes::{Error, Job, LossReason, NewJob, Queue};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
@@ -76,8 +76,7 @@ on_both! {
 
     async fn a_batch_takes_one_request(server: Server) {
         const JOBS: usize = 60;
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
         let queue = session.queue("mail").unwrap();
         let calls = proxy.count(|path, _| path.ends_with("/Txn"));
         let names: Vec<String> = (0..JOBS).map(|job| job.to_string()).collect();
@@ -109,8 +108,7 @@ on_both! {
     }
 
     async fn a_batch_claim_is_recovered_after_a_lost_response(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
         let queue = session.queue("mail").unwrap().attempts(3);
         queue.push_all([NewJob::new("a"), NewJob::new("b").key("b")]).await.unwrap();
         proxy.once(Action::DropResponse, |path, message| puts(path, message, &format!("{ROOT}claim/")));
@@ -122,9 +120,8 @@ on_both! {
     }
 
     async fn a_partitioned_head_waiter_does_not_block_other_workers(server: Server) {
-        let (proxy, client) = server.proxy().await;
         // The waiter's key outlives the partition.
-        let session = Session::open(&client, Duration::from_secs(3600)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
         let first = session.queue("mail").unwrap();
         let first = tokio::spawn(async move { first.pop().await });
         server.wait_for_count(&format!("{ROOT}line/"), 1).await;
@@ -138,8 +135,7 @@ on_both! {
     }
 
     async fn a_worker_with_a_stale_scan_claims_without_queueing(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
         let queue = session.queue("mail").unwrap();
         let others = mail(&server).await;
         others.push_all((0..20).map(|job| job.to_string())).await.unwrap();

@@ -75,9 +75,8 @@ on_both! {
     }
 
     async fn a_waiter_keeps_its_position_across_a_compaction(server: Server) {
-        let (proxy, client) = server.proxy().await;
         let a = server.session().await;
-        let b = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, b) = server.proxied_session(Duration::from_secs(30)).await;
         let c = server.session().await;
         let guard = a.mutex("m").lock().await.unwrap();
         let waiter = waiting(&b, "m").await;
@@ -97,9 +96,8 @@ on_both! {
 
     /// The release happens while the waiter is disconnected.
     async fn a_waiter_acquires_if_the_release_event_was_compacted(server: Server) {
-        let (proxy, client) = server.proxy().await;
         let a = server.session().await;
-        let b = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, b) = server.proxied_session(Duration::from_secs(30)).await;
         let guard = a.mutex("m").lock().await.unwrap();
         let waiter = waiting(&b, "m").await;
         proxy.cut();
@@ -111,12 +109,8 @@ on_both! {
     }
 
     async fn a_timeout_after_a_lost_response_leaves_no_key(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
-        proxy.rule(|path, message| match puts(path, message, "m/") {
-            true => Action::DropResponse,
-            false => Action::Pass,
-        });
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
+        proxy.always(Action::DropResponse, |path, message| puts(path, message, "m/"));
         let lock = session.mutex("m").lock().timeout(Duration::from_millis(200));
         assert!(matches!(lock.await, Err(Error::TimedOut(_))));
         server.wait_for_count("m/", 0).await;
@@ -125,8 +119,7 @@ on_both! {
 
     async fn cleanup_of_cancelled_locks_takes_a_linear_number_of_requests(server: Server) {
         const LOCKS: usize = 30;
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(600)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
         let (kept, mut creates) = watch::channel(0);
         let removals = Arc::new(AtomicUsize::new(0));
         let (removed, given_up) = (removals.clone(), Arc::new(AtomicBool::new(false)));
@@ -154,18 +147,13 @@ on_both! {
 
     /// The create's response is lost, and every retry is denied.
     async fn a_lock_refused_after_an_unknown_outcome_leaves_no_key(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         let guard = server.session().await.mutex("m").lock().await.unwrap();
         let is_first = AtomicBool::new(true);
-        proxy.rule(move |path, message| {
-            if !puts(path, message, "m/") {
-                Action::Pass
-            } else if is_first.swap(false, Ordering::SeqCst) {
-                Action::DropResponse
-            } else {
-                Action::Deny
-            }
+        proxy.rule(move |path, message| match puts(path, message, "m/") {
+            true if is_first.swap(false, Ordering::SeqCst) => Action::DropResponse,
+            true => Action::Deny,
+            false => Action::Pass,
         });
         let error = session.mutex("m").lock().await.unwrap_err();
         assert!(matches!(error, Error::Client(_)), "{error}");
@@ -174,15 +162,11 @@ on_both! {
     }
 
     async fn a_release_between_the_read_and_the_watch_is_not_missed(server: Server) {
-        let (proxy, client) = server.proxy().await;
         let a = server.session().await;
-        let b = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, b) = server.proxied_session(Duration::from_secs(30)).await;
         let guard = a.mutex("m").lock().await.unwrap();
         let (open, gate) = watch::channel(false);
-        proxy.rule(move |path, _| match path.ends_with("/Watch") {
-            true => Action::After(gate.clone()),
-            false => Action::Pass,
-        });
+        proxy.always(Action::After(gate), |path, _| path.ends_with("/Watch"));
         let waiter = waiting(&b, "m").await;
         guard.release().await.unwrap();
         open.send_replace(true);
@@ -289,34 +273,29 @@ on_both! {
     }
 
     async fn a_create_that_arrives_after_the_release_creates_nothing(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         withhold_first_create(&proxy);
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         assert_eq!(server.count("m/").await, 0);
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
         assert_eq!(server.count("m/").await, 0);
     }
 
     async fn a_create_that_arrives_after_a_forced_release_creates_nothing(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         withhold_first_create(&proxy);
         let guard = session.mutex("m").lock().await.unwrap();
         session.mutex("m").force_release(guard.token()).await.unwrap();
         assert_eq!(guard.lost().await, LossReason::Removed);
         // The next attempt starts only after the cleanup of the previous one.
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         assert_eq!(server.count("m/").await, 0);
     }
 
     async fn a_create_that_arrives_after_a_timeout_creates_nothing(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         let (withdrawn, mut is_withdrawn) = watch::channel(false);
         proxy.rule(move |path, message| {
             if puts(path, message, "m/") {
@@ -335,26 +314,22 @@ on_both! {
         let guard = session.mutex("m").lock().await.unwrap();
         let token = guard.token();
         guard.release().await.unwrap();
-        assert!(proxy.withheld() > 0);
-        proxy.deliver().await;
+        assert!(proxy.deliver().await > 0);
         assert_eq!(server.count("m/").await, 0, "after token {token}");
     }
 
     async fn a_late_release_does_not_remove_a_newer_key_of_the_same_session(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         proxy.once(Action::Withhold, |path, message| deletes(path, message, "m/"));
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         guard.fence().verify(&server.client).await.unwrap();
         guard.put("data", "1").await.unwrap();
     }
 
     async fn a_release_is_retried_after_a_lost_response(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         let guard = session.mutex("m").lock().await.unwrap();
         proxy.once(Action::DropResponse, |path, message| deletes(path, message, "m/"));
         guard.release().await.unwrap();
@@ -362,13 +337,9 @@ on_both! {
     }
 
     async fn a_session_whose_release_cannot_be_confirmed_is_not_renewed(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3)).await;
         let guard = session.mutex("m").lock().await.unwrap();
-        proxy.rule(|path, message| match deletes(path, message, "m/") {
-            true => Action::DropRequest,
-            false => Action::Pass,
-        });
+        proxy.always(Action::DropRequest, |path, message| deletes(path, message, "m/"));
         let error = guard.release().await.unwrap_err();
         assert!(matches!(error, Error::Lost(LossReason::DeadlinePassed)), "{error}");
         server.wait_for_count("m/", 0).await;
@@ -376,13 +347,9 @@ on_both! {
 
     /// The margin is longer than the test, so only the denial can pause the renewals.
     async fn a_session_whose_release_is_denied_is_not_renewed(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(3600)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
         let guard = session.mutex("m").lock().await.unwrap();
-        proxy.rule(|path, message| match deletes(path, message, "m/") {
-            true => Action::Deny,
-            false => Action::Pass,
-        });
+        proxy.always(Action::Deny, |path, message| deletes(path, message, "m/"));
         drop(guard);
         let is_in_jeopardy = |state: &SessionState| matches!(state, SessionState::Jeopardy { .. });
         session.state().wait_for(is_in_jeopardy).await.unwrap();
@@ -537,21 +504,16 @@ on_both! {
     }
 
     async fn a_holder_notices_a_deleted_key_while_renewals_fail(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(600)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
         let guard = session.mutex("m").lock().await.unwrap();
-        proxy.rule(|path, _| match path.ends_with("/LeaseKeepAlive") {
-            true => Action::DropRequest,
-            false => Action::Pass,
-        });
+        proxy.always(Action::DropRequest, |path, _| path.ends_with("/LeaseKeepAlive"));
         server.client.delete(Delete::key(&guard.fence().key)).await.unwrap();
         assert_eq!(guard.lost().await, LossReason::Removed);
         assert!(session.is_alive());
     }
 
     async fn a_release_fails_if_the_lease_was_revoked(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(3600)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
         let (_gate, closed) = watch::channel(false);
         let is_first = AtomicBool::new(true);
         proxy.rule(move |path, message| match path {

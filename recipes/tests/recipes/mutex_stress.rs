@@ -144,8 +144,7 @@ on_both! {
         let (proxy, client) = server.proxy().await;
         disturb_creates(&proxy, "storm/");
         stress(&server, &client).await;
-        assert!(proxy.withheld() > 0);
-        proxy.deliver().await;
+        assert!(proxy.deliver().await > 0);
         assert_eq!(server.count("storm/").await, 0);
     }
 }

@@ -19,6 +19,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 /// The proxy's treatment of a call.
+#[derive(Clone)]
 pub enum Action {
     /// Forwards the call.
     Pass,
@@ -80,6 +81,18 @@ impl Proxy {
         *self.shared.rule.lock() = Box::new(rule);
     }
 
+    /// Applies `action` to every call that `matches` accepts, and passes all other calls.
+    pub fn always(
+        &self,
+        action: Action,
+        matches: impl Fn(&str, &[u8]) -> bool + Send + Sync + 'static,
+    ) {
+        self.rule(move |path, message| match matches(path, message) {
+            true => action.clone(),
+            false => Action::Pass,
+        });
+    }
+
     /// Applies `action` to the first call that `matches` accepts, and passes all other calls.
     pub fn once(
         &self,
@@ -122,14 +135,16 @@ impl Proxy {
         self.shared.withheld.lock().len()
     }
 
-    /// Sends each withheld request to the server once.
-    pub async fn deliver(&self) {
+    /// Sends each withheld request to the server once. Returns their number.
+    pub async fn deliver(&self) -> usize {
         let withheld = std::mem::take(&mut *self.shared.withheld.lock());
+        let count = withheld.len();
         for request in withheld {
             let request = request.map(|message| Body::new(Full::new(message)));
             let response = self.shared.server.clone().oneshot(request).await.unwrap();
             response.into_body().collect().await.unwrap();
         }
+        count
     }
 }
 
@@ -208,14 +223,11 @@ async fn pass(shared: &Shared, request: http::Request<Incoming>) -> http::Respon
         }
         (action, request)
     };
-    match action {
+    match &action {
         Action::DropRequest | Action::Withhold => return unknown_outcome(),
         Action::Deny => return tonic::Status::permission_denied("not for you").into_http(),
-        Action::After(mut gate) => {
-            let _ = gate.wait_for(|open| *open).await;
-            let request = request.map(|message| Body::new(Full::new(message)));
-            let response = shared.server.clone().oneshot(request).await;
-            return response.unwrap_or_else(|_| unknown_outcome());
+        Action::After(gate) => {
+            let _ = gate.clone().wait_for(|open| *open).await;
         }
         Action::Pass | Action::DropResponse | Action::Delay(_) => {}
     }

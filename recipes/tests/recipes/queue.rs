@@ -90,8 +90,7 @@ on_both! {
         let producer = mail_through(&client).await;
         producer.push("once").await.unwrap();
         mail(&server).await.pop().await.unwrap().ack().await.unwrap();
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         assert_eq!(server.count(JOBS).await, 0);
     }
 
@@ -101,8 +100,7 @@ on_both! {
         let queue = mail_through(&client).await;
         queue.push("job").await.unwrap();
         queue.pop().await.unwrap().release().await.unwrap();
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         assert_eq!(server.count(CLAIMS).await, 0);
     }
 
@@ -144,8 +142,7 @@ on_both! {
     }
 
     async fn a_session_with_an_unresolved_claim_is_not_renewed(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3)).await;
         let queue = session.queue("mail").unwrap();
         queue.push("job").await.unwrap();
         let is_first = AtomicBool::new(true);
@@ -294,15 +291,11 @@ on_both! {
     }
 
     async fn a_session_that_cannot_release_a_job_is_not_renewed(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3)).await;
         let queue = session.queue("mail").unwrap();
         queue.push("a").await.unwrap();
         let job = queue.pop().await.unwrap();
-        proxy.rule(|path, message| match deletes(path, message, CLAIMS) {
-            true => Action::Deny,
-            false => Action::Pass,
-        });
+        proxy.always(Action::Deny, |path, message| deletes(path, message, CLAIMS));
         drop(job);
         assert_eq!(session.lost().await, LossReason::DeadlinePassed);
         server.wait_for_count(CLAIMS, 0).await;

@@ -74,11 +74,8 @@ async fn worker(queue: Queue, pops: u64, seed: u64, history: Arc<Mutex<History>>
 
 async fn tails(server: &Server, part: &str) -> BTreeSet<String> {
     let prefix = format!("{ROOT}{part}/");
-    let keys = server
-        .client
-        .get(Get::prefix(&prefix).keys_only())
-        .await
-        .unwrap();
+    let get = Get::prefix(&prefix).keys_only();
+    let keys = server.client.get(get).await.unwrap();
     let tail = |key: &[u8]| String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
     keys.kvs.iter().map(|pair| tail(&pair.key)).collect()
 }
@@ -89,13 +86,8 @@ async fn stress(server: Server) {
     let seed = 25;
     let (proxy, client) = server.proxy().await;
     let rng = Mutex::new(SmallRng::seed_from_u64(seed));
-    proxy.rule(move |path, _| {
-        let is_lost = path.ends_with("/Txn") && rng.lock().random_bool(0.02);
-        if is_lost {
-            Action::DropResponse
-        } else {
-            Action::Pass
-        }
+    proxy.always(Action::DropResponse, move |path, _| {
+        path.ends_with("/Txn") && rng.lock().random_bool(0.02)
     });
     let history = Arc::new(Mutex::new(History::default()));
     let mut sessions = Vec::new();
@@ -106,12 +98,8 @@ async fn stress(server: Server) {
             sessions.push(Session::open(&client, TTL).await.unwrap());
         }
         let queue = sessions.last().unwrap().queue("storm").unwrap();
-        let work = worker(
-            queue,
-            attempt_count() as u64 / WORKERS,
-            seed + worker_number,
-            history.clone(),
-        );
+        let pops = attempt_count() as u64 / WORKERS;
+        let work = worker(queue, pops, seed + worker_number, history.clone());
         workers.push(tokio::spawn(work));
     }
     let mut kept = Vec::new();
@@ -137,13 +125,9 @@ async fn stress(server: Server) {
     while tails(&server, "claim").await != claimed {
         poll_again().await;
     }
-    let remaining: BTreeSet<String> = {
+    let remaining = {
         let history = history.lock();
-        history
-            .pushed
-            .difference(&history.acknowledged)
-            .cloned()
-            .collect()
+        &history.pushed - &history.acknowledged
     };
     assert_eq!(tails(&server, "job").await, remaining);
     // The create of a cancelled pop may have committed after the wait queue was checked.

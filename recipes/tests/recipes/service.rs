@@ -70,8 +70,7 @@ on_both! {
         proxy.once(Action::Withhold, |path, _| path.ends_with("/Txn"));
         registration.update(|instance| instance.weight = 2).await.unwrap();
         registration.update(|instance| instance.weight = 3).await.unwrap();
-        assert_eq!(proxy.withheld(), 1);
-        proxy.deliver().await;
+        assert_eq!(proxy.deliver().await, 1);
         let instances = service(&server.client).instances().await.unwrap();
         assert_eq!(instances.all()[0].weight, 3);
     }

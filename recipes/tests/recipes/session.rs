@@ -89,10 +89,7 @@ on_both! {
         const DELAY: Duration = Duration::from_millis(500);
         const MARGIN: Duration = Duration::from_secs(100);
         let (proxy, client) = server.proxy().await;
-        proxy.rule(|path, _| match path.ends_with("/LeaseGrant") {
-            true => Action::Delay(DELAY),
-            false => Action::Pass,
-        });
+        proxy.always(Action::Delay(DELAY), |path, _| path.ends_with("/LeaseGrant"));
         let session = Session::builder(&client).ttl(LONG_TTL).margin(MARGIN).open().await.unwrap();
         // The server's TTL was already running while the response was delayed.
         let remaining = session.remaining();
@@ -163,8 +160,7 @@ on_both! {
     }
 
     async fn resuming_cancels_the_previous_owners_delayed_create(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
         let (sent, mut is_sent) = watch::channel(false);
         proxy.rule(move |path, message| {
             if !puts(path, message, "m/") {
@@ -178,8 +174,7 @@ on_both! {
         let id = session.detach();
         lock.await.unwrap().unwrap_err();
         let session = Session::builder(&server.client).resume(id).await.unwrap();
-        assert!(proxy.withheld() > 0);
-        proxy.deliver().await;
+        assert!(proxy.deliver().await > 0);
         assert_eq!(server.count("m/").await, 0);
         assert!(session.is_alive());
     }

@@ -62,6 +62,12 @@ impl Server {
         (proxy, client)
     }
 
+    /// Starts a proxy, and opens a session through it.
+    pub async fn proxied_session(&self, ttl: Duration) -> (Proxy, Session) {
+        let (proxy, client) = self.proxy().await;
+        (proxy, Session::open(&client, ttl).await.unwrap())
+    }
+
     /// Returns the number of keys under `prefix`.
     pub async fn count(&self, prefix: &str) -> i64 {
         let keys = self.client.get(Get::prefix(prefix).count_only()).await;
@@ -78,13 +84,8 @@ impl Server {
             }
             let from = keys.header.unwrap().revision + 1;
             let watch = Watch::prefix(prefix).from(from);
-            self.client
-                .watch(watch)
-                .await
-                .unwrap()
-                .next()
-                .await
-                .unwrap();
+            let mut watcher = self.client.watch(watch).await.unwrap();
+            watcher.next().await.unwrap();
         }
     }
 
