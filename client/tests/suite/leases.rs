@@ -7,7 +7,9 @@ use baton_test_cluster::process::Program;
 use futures_util::future::try_join_all;
 
 use crate::proxy::{Mode, Proxy};
-use crate::{SHORT_ATTEMPT, add_fallback, in_use, on_both, short_attempt_client, single, three};
+use crate::{
+    SHORT_ATTEMPT, add_fallback, grant, in_use, on_both, short_attempt_client, single, three,
+};
 
 on_both!(
     five_hundred_leases_are_renewed_on_one_stream,
@@ -38,9 +40,7 @@ async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
 
 async fn renewing_a_revoked_lease_returns_none(program: Program) {
     let (_cluster, client) = single(&program).await;
-    let ttl = Duration::from_secs(60);
-    let stays = client.grant(ttl, 0).await.expect("grant").id;
-    let goes = client.grant(ttl, 0).await.expect("grant").id;
+    let (stays, goes) = (grant(&client).await, grant(&client).await);
     client.revoke(goes).await.expect("revoke");
     let (gone, there) = tokio::join!(client.renew(goes), client.renew(stays));
     assert_eq!(gone.expect("renewal"), None);
@@ -51,8 +51,7 @@ async fn renewals_fail_over_when_their_member_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
     let mut ids = Vec::new();
     for _ in 0..20 {
-        let granted = client.grant(Duration::from_secs(60), 0).await;
-        ids.push(granted.expect("grant").id);
+        ids.push(grant(&client).await);
     }
     let renew_all = || try_join_all(ids.iter().map(|id| client.renew(*id)));
     renew_all().await.expect("renewals");
@@ -66,8 +65,7 @@ async fn renewals_fail_over_when_their_member_is_killed(program: Program) {
 
 async fn a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt(program: Program) {
     let (cluster, direct) = single(&program).await;
-    let granted = direct.grant(Duration::from_secs(60), 0).await;
-    let id = granted.expect("grant").id;
+    let id = grant(&direct).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = short_attempt_client(&proxy.endpoint());
     assert!(client.renew(id).await.expect("renewal").is_some());
@@ -82,8 +80,7 @@ async fn a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt(pro
 
 async fn renewals_and_watches_replace_an_unresponsive_connection(program: Program) {
     let (cluster, direct) = single(&program).await;
-    let granted = direct.grant(Duration::from_secs(60), 0).await;
-    let id = granted.expect("grant").id;
+    let id = grant(&direct).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = short_attempt_client(&proxy.endpoint());
     assert!(client.renew(id).await.expect("renewal").is_some());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_client::{Client, Error, Get};
 use baton_test_cluster::process::{Program, poll_again};
 
-use crate::{in_use, on_both, single, three};
+use crate::{grant, in_use, on_both, single, three};
 
 on_both!(
     a_lock_passes_to_the_next_waiter,
@@ -13,11 +13,6 @@ on_both!(
     a_leader_is_observed_and_resigns,
     a_lock_without_a_lease_is_rejected,
 );
-
-async fn lease(client: &Client) -> i64 {
-    let granted = client.grant(Duration::from_secs(60), 0).await;
-    granted.expect("grant").id
-}
 
 /// Waits until the wait queue has `length` keys.
 async fn wait_for_queue(client: &Client, name: &str, length: i64) {
@@ -29,7 +24,7 @@ async fn wait_for_queue(client: &Client, name: &str, length: i64) {
 async fn a_lock_passes_to_the_next_waiter(program: Program) {
     let (_cluster, client) = single(&program).await;
     let client = client.namespaced("ns/");
-    let (a, b) = (lease(&client).await, lease(&client).await);
+    let (a, b) = (grant(&client).await, grant(&client).await);
     let held = client.lock("l", a, None).await.expect("lock");
     assert_eq!(held.key, format!("l/{a:x}"));
     let again = client
@@ -38,7 +33,7 @@ async fn a_lock_passes_to_the_next_waiter(program: Program) {
         .expect("the lease already holds the lock");
     assert_eq!(again.key, held.key);
     // The server removes a cancelled waiter in the background, which would race with another call for the same lease.
-    let timed_out = lease(&client).await;
+    let timed_out = grant(&client).await;
     let late = client
         .lock("l", timed_out, Some(Duration::from_millis(200)))
         .await;
@@ -54,7 +49,7 @@ async fn a_lock_passes_to_the_next_waiter(program: Program) {
 
 async fn a_waiter_keeps_its_position_when_its_member_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
-    let (a, b) = (lease(&client).await, lease(&client).await);
+    let (a, b) = (grant(&client).await, grant(&client).await);
     let held = client.lock("l", a, None).await.expect("lock");
     let used = in_use(&cluster, &client);
     let waiter = tokio::spawn({
@@ -80,7 +75,7 @@ async fn a_waiter_keeps_its_position_when_its_member_is_killed(program: Program)
 
 async fn a_leader_is_observed_and_resigns(program: Program) {
     let (mut cluster, client) = three(&program).await;
-    let a = lease(&client).await;
+    let a = grant(&client).await;
     let mut observer = client.observe("e");
     let (won, first) = tokio::join!(client.campaign("e", a, "one", None), observer.next());
     let won = won.expect("campaign").leader.expect("leader");

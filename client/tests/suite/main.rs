@@ -21,10 +21,6 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Attempt timeout of [`short_attempt_client`].
 const SHORT_ATTEMPT: Duration = Duration::from_millis(200);
 
-fn baton() -> Option<Program> {
-    Some(Program::built_baton())
-}
-
 fn etcd() -> Option<Program> {
     let etcd = Program::installed_etcd();
     if etcd.is_none() {
@@ -39,9 +35,7 @@ macro_rules! on_both {
         mod $test {
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn baton() {
-                if let Some(program) = crate::baton() {
-                    crate::with_timeout(super::$test(program)).await;
-                }
+                crate::with_timeout(super::$test(crate::Program::built_baton())).await;
             }
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn etcd() {
@@ -112,6 +106,12 @@ async fn three(program: &Program) -> (Cluster, Client) {
     let cluster = Cluster::start(program, 3).await.expect("a cluster");
     let client = Client::with_options(cluster.urls(), options()).expect("a client");
     (cluster, client)
+}
+
+/// Grants a 60 s lease, and returns its ID.
+async fn grant(client: &Client) -> i64 {
+    let granted = client.grant(Duration::from_secs(60), 0).await;
+    granted.expect("grant").id
 }
 
 /// Returns the index of the member that the client currently uses.

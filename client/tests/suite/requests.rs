@@ -4,7 +4,7 @@ use baton_client::{Compare, Delete, Get, Put, Txn, Watch, pb};
 use baton_test_cluster::process::Program;
 use pb::response_op::Response;
 
-use crate::{on_both, single};
+use crate::{grant, on_both, single};
 
 on_both!(
     a_key_is_written_read_and_deleted,
@@ -49,15 +49,10 @@ async fn a_namespace_prefix_is_added_and_stripped(program: Program) {
         outside.put((key, "other")).await.expect("put");
     }
     let mut watcher = inside.watch(Watch::prefix("")).await.expect("watch");
-    let lease = inside.grant(TEST_TIMEOUT, 0).await.expect("grant").id;
-    outside
-        .put(Put::new("c", "").lease(lease))
-        .await
-        .expect("put");
-    inside
-        .put(Put::new("k", "v").lease(lease))
-        .await
-        .expect("put");
+    let lease = grant(&inside).await;
+    let leased = |key, value| Put::new(key, value).lease(lease);
+    outside.put(leased("c", "")).await.expect("put");
+    inside.put(leased("k", "v")).await.expect("put");
 
     assert_eq!(outside.get("a/b/k").await.expect("get").count, 1);
     let all = inside.get(Get::prefix("")).await.expect("get");
@@ -105,5 +100,3 @@ async fn a_rejection_exposes_its_cause(program: Program) {
     let error = future.expect_err("a future revision");
     assert!(error.refusal().expect("a refusal").is_future_revision());
 }
-
-const TEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);

@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use baton_client::{Client, Credentials, Error, Identity, Options, Outcome, Tls, Watch, authpb};
+use baton_client::{
+    Client, Credentials, Error, Identity, Options, Outcome, Refusal, Tls, Watch, authpb,
+};
 use baton_test_cluster::process::Program;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tokio::net::{TcpListener, UnixListener};
@@ -13,7 +15,7 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 use crate::proxy::{Mode, pass};
-use crate::{on_both, single};
+use crate::{grant, on_both, single};
 
 on_both!(
     a_server_certificate_is_verified_against_the_ca,
@@ -53,6 +55,14 @@ impl Ca {
 
     fn pem(&self) -> Vec<u8> {
         self.issuer.pem().into()
+    }
+}
+
+/// Returns TLS settings that trust `ca`.
+fn trusting(ca: Vec<u8>) -> Tls {
+    Tls {
+        ca,
+        ..Tls::default()
     }
 }
 
@@ -127,11 +137,7 @@ async fn a_self_signed_ca_certificate_is_trusted_until_it_expires(program: Progr
         };
         let ca = identity.certificates.clone();
         let endpoint = tls_proxy_with(&cluster.urls()[0], identity, None).await;
-        let tls = Tls {
-            ca,
-            ..Tls::default()
-        };
-        let response = client_of(&endpoint, tls).get("k").await;
+        let response = client_of(&endpoint, trusting(ca)).get("k").await;
         assert_eq!(response.is_ok(), is_valid, "{response:?}");
     }
 }
@@ -142,12 +148,7 @@ async fn rotated_certificates_apply_to_the_next_connection(program: Program) {
     let endpoint = tls_proxy(&cluster.urls()[0], &authority, &["127.0.0.1"], false).await;
     let trusted = Arc::new(Mutex::new(Ca::new().pem()));
     let trust = Arc::clone(&trusted);
-    let tls = move || {
-        Ok(Tls {
-            ca: trust.lock().unwrap().clone(),
-            ..Tls::default()
-        })
-    };
+    let tls = move || Ok(trusting(trust.lock().unwrap().clone()));
     let client = Client::with_renewed_tls([endpoint], Options::default(), tls).expect("client");
     client.get("k").await.expect_err("not trusted");
     *trusted.lock().unwrap() = authority.pem();
@@ -160,19 +161,13 @@ async fn a_server_certificate_is_verified_against_the_ca(program: Program) {
     let url = &cluster.urls()[0];
     let by_address = tls_proxy(url, &authority, &["127.0.0.1"], false).await;
     let by_name = tls_proxy(url, &authority, &["db.example"], false).await;
-    let ca = Tls {
-        ca: authority.pem(),
-        ..Tls::default()
-    };
+    let ca = trusting(authority.pem());
     client_of(&by_address, ca.clone())
         .put(("k", "v"))
         .await
         .expect("put");
 
-    let untrusting = Tls {
-        ca: Ca::new().pem(),
-        ..Tls::default()
-    };
+    let untrusting = trusting(Ca::new().pem());
     for (endpoint, tls) in [(&by_address, untrusting), (&by_name, ca.clone())] {
         let error = client_of(endpoint, tls)
             .get("k")
@@ -198,10 +193,7 @@ async fn a_client_presents_its_certificate(program: Program) {
     let authority = Ca::new();
     let url = &cluster.urls()[0];
     let endpoint = tls_proxy(url, &authority, &["127.0.0.1"], true).await;
-    let anonymous = Tls {
-        ca: authority.pem(),
-        ..Tls::default()
-    };
+    let anonymous = trusting(authority.pem());
     let identified = Tls {
         identity: Some(authority.identity(&["client"])),
         ..anonymous.clone()
@@ -224,10 +216,7 @@ fn malformed_certificates_are_rejected_at_construction() {
         key: garbage(),
     };
     let wrong = [
-        Tls {
-            ca: garbage(),
-            ..Tls::default()
-        },
+        trusting(garbage()),
         Tls {
             identity: Some(identity),
             ..Tls::default()
@@ -271,6 +260,18 @@ fn user(name: &str, password: &str) -> Options {
     }
 }
 
+/// Adds a user with a password and a role.
+async fn add_user(admin: &Client, name: &str, password: &str, role: &str) {
+    let added = admin.user_add(name, Some(password.to_owned())).await;
+    added.expect("user");
+    admin.user_grant_role(name, role).await.expect("role");
+}
+
+#[track_caller]
+fn assert_refused(error: &Error, is_expected: fn(&Refusal) -> bool) {
+    assert!(error.refusal().is_some_and(is_expected), "{error:?}");
+}
+
 async fn credentials_are_ignored_while_authentication_is_disabled(program: Program) {
     let (cluster, _) = single(&program).await;
     let client = Client::with_options(cluster.urls(), user("root", "secret")).expect("client");
@@ -280,11 +281,7 @@ async fn credentials_are_ignored_while_authentication_is_disabled(program: Progr
 
 async fn a_login_may_take_longer_than_the_attempt_timeout(program: Program) {
     let (cluster, admin) = single(&program.flag("--bcrypt-cost=9")).await;
-    admin
-        .user_add("root", Some("secret".to_owned()))
-        .await
-        .expect("user");
-    admin.user_grant_role("root", "root").await.expect("role");
+    add_user(&admin, "root", "secret", "root").await;
     admin.auth_enable().await.expect("enable");
     let options = Options {
         attempt_timeout: std::time::Duration::from_millis(10),
@@ -296,14 +293,7 @@ async fn a_login_may_take_longer_than_the_attempt_timeout(program: Program) {
 
 async fn a_client_authenticates_and_refreshes_an_invalid_token(program: Program) {
     let (mut cluster, anonymous) = single(&program).await;
-    anonymous
-        .user_add("root", Some("secret".to_owned()))
-        .await
-        .expect("user");
-    anonymous
-        .user_grant_role("root", "root")
-        .await
-        .expect("role");
+    add_user(&anonymous, "root", "secret", "root").await;
     anonymous.role_add("reader").await.expect("role");
     let permission = authpb::Permission {
         perm_type: authpb::permission::Type::Read.into(),
@@ -314,14 +304,7 @@ async fn a_client_authenticates_and_refreshes_an_invalid_token(program: Program)
         .role_grant_permission("reader", permission)
         .await
         .expect("permission");
-    anonymous
-        .user_add("ann", Some("pass".to_owned()))
-        .await
-        .expect("user");
-    anonymous
-        .user_grant_role("ann", "reader")
-        .await
-        .expect("role");
+    add_user(&anonymous, "ann", "pass", "reader").await;
     let early_client =
         Client::with_options(cluster.urls(), user("root", "secret")).expect("client");
     early_client.put(("k", "v")).await.expect("put");
@@ -331,16 +314,10 @@ async fn a_client_authenticates_and_refreshes_an_invalid_token(program: Program)
         .get("k")
         .await
         .expect_err("anonymous reads are rejected");
-    assert!(
-        error.refusal().expect("a refusal").is_unauthenticated(),
-        "{error:?}"
-    );
+    assert_refused(&error, Refusal::is_unauthenticated);
     let wrong = Client::with_options(cluster.urls(), user("root", "wrong")).expect("client");
     let error = wrong.get("k").await.expect_err("a wrong password");
-    assert!(
-        error.refusal().expect("a refusal").is_unauthenticated(),
-        "{error:?}"
-    );
+    assert_refused(&error, Refusal::is_unauthenticated);
     early_client
         .put(("k", "v"))
         .await
@@ -349,10 +326,7 @@ async fn a_client_authenticates_and_refreshes_an_invalid_token(program: Program)
     let ann = Client::with_options(cluster.urls(), user("ann", "pass")).expect("client");
     assert_eq!(ann.get("k").await.expect("get").count, 1);
     let error = ann.put(("k", "w")).await.expect_err("ann may not write");
-    assert!(
-        error.refusal().expect("a refusal").is_permission_denied(),
-        "{error:?}"
-    );
+    assert_refused(&error, Refusal::is_permission_denied);
     let error = ann
         .watch(Watch::key("other"))
         .await
@@ -368,13 +342,9 @@ async fn a_client_authenticates_and_refreshes_an_invalid_token(program: Program)
     assert_eq!(also_ann.get("k").await.expect("get").count, 1);
     let stranger = anonymous.with_token("made up").expect("client");
     let error = stranger.get("k").await.expect_err("a wrong token");
-    let refusal = error.refusal().expect("a refusal");
-    assert!(refusal.is_unauthenticated(), "{error:?}");
+    assert_refused(&error, Refusal::is_unauthenticated);
 
-    let lease = early_client
-        .grant(std::time::Duration::from_secs(60), 0)
-        .await;
-    let lease = lease.expect("grant").id;
+    let lease = grant(&early_client).await;
     cluster.members[0].kill();
     cluster.members[0].start().expect("start");
     // Simple tokens do not survive a restart.

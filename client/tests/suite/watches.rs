@@ -1,10 +1,12 @@
 //! Watches.
 
 use baton_client::{Client, Options, Watch, WatchError, Watcher, pb};
-use baton_test_cluster::process::{Program, poll_again};
+use baton_test_cluster::process::{Cluster, Program, poll_again};
 
 use crate::proxy::{Mode, Proxy};
-use crate::{add_fallback, in_use, on_both, put_with_retry, short_attempt_client, single, three};
+use crate::{
+    add_fallback, grant, in_use, on_both, put_with_retry, short_attempt_client, single, three,
+};
 
 on_both!(
     watches_on_one_stream_get_their_own_events,
@@ -25,6 +27,10 @@ async fn put(client: &Client, key: &str, value: &str) -> i64 {
     put.header.expect("header").revision
 }
 
+async fn watch(client: &Client, watch: Watch) -> Watcher {
+    client.watch(watch).await.expect("watch")
+}
+
 /// Reads events up to `revision`, checks their order and returns their revisions.
 async fn read_to(watcher: &mut Watcher, revision: i64) -> Vec<i64> {
     let mut seen: Vec<i64> = Vec::new();
@@ -43,9 +49,9 @@ async fn read_to(watcher: &mut Watcher, revision: i64) -> Vec<i64> {
 
 async fn watches_on_one_stream_get_their_own_events(program: Program) {
     let (_cluster, client) = single(&program).await;
-    let (a, b) = tokio::try_join!(client.watch(Watch::key("a")), client.watch(Watch::key("b")))
-        .expect("watches");
-    let (mut a, mut b) = (a, b);
+    let (mut a, mut b) =
+        tokio::try_join!(client.watch(Watch::key("a")), client.watch(Watch::key("b")))
+            .expect("watches");
     let first = put(&client, "a", "").await;
     let second = put(&client, "b", "").await;
     assert_eq!(a.next().await.expect("event").revision, first);
@@ -56,16 +62,13 @@ async fn a_watch_starts_at_a_past_revision(program: Program) {
     let (_cluster, client) = single(&program).await;
     let first = put(&client, "k", "1").await;
     let last = put(&client, "k", "2").await;
-    let mut watcher = client
-        .watch(Watch::key("k").from(first))
-        .await
-        .expect("watch");
+    let mut watcher = watch(&client, Watch::key("k").from(first)).await;
     assert_eq!(read_to(&mut watcher, last).await, [first, last]);
 }
 
 async fn a_watch_resumes_when_its_member_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
-    let mut watcher = client.watch(Watch::prefix("k")).await.expect("watch");
+    let mut watcher = watch(&client, Watch::prefix("k")).await;
     let mut expected = Vec::new();
     for round in 0..3 {
         for number in 0..10 {
@@ -93,10 +96,9 @@ async fn events_during_an_outage_are_delivered_after_it(program: Program) {
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = Client::new([proxy.endpoint()]).expect("client");
     let before = put(&direct, "k", "before").await;
-    let past = client.watch(Watch::key("k").from(before)).await;
-    let mut past = past.expect("watch");
+    let mut past = watch(&client, Watch::key("k").from(before)).await;
     assert_eq!(read_to(&mut past, before).await, [before]);
-    let mut idle = client.watch(Watch::key("k")).await.expect("watch");
+    let mut idle = watch(&client, Watch::key("k")).await;
     assert_eq!(idle.created_at(), before);
     proxy.set(Mode::Cut);
     let first = put(&direct, "k", "first").await;
@@ -111,10 +113,7 @@ async fn a_watch_from_a_compacted_revision_fails(program: Program) {
     let first = put(&client, "k", "1").await;
     let last = put(&client, "k", "2").await;
     client.compact(last, false).await.expect("compact");
-    let mut watcher = client
-        .watch(Watch::key("k").from(first))
-        .await
-        .expect("watch");
+    let mut watcher = watch(&client, Watch::key("k").from(first)).await;
     match watcher.next().await {
         Err(WatchError::Compacted { compact_revision }) => assert_eq!(compact_revision, last),
         other => panic!("{other:?}"),
@@ -128,8 +127,8 @@ async fn a_slow_reader_misses_no_event_and_blocks_no_other_watch(program: Progra
         ..Options::default()
     };
     let client = Client::with_options(cluster.urls(), options).expect("client");
-    let mut slow = client.watch(Watch::key("k")).await.expect("watch");
-    let mut quick = client.watch(Watch::key("k")).await.expect("watch");
+    let mut slow = watch(&client, Watch::key("k")).await;
+    let mut quick = watch(&client, Watch::key("k")).await;
     let value = "v".repeat(1000);
     let mut revisions = Vec::new();
     for _ in 0..100 {
@@ -138,9 +137,7 @@ async fn a_slow_reader_misses_no_event_and_blocks_no_other_watch(program: Progra
         revisions.push(revision);
     }
     // The slow watch is cancelled on the server instead of buffered in the client.
-    while metric(&cluster, "etcd_debugging_mvcc_watcher_total").await != 1 {
-        poll_again().await;
-    }
+    wait_for_watchers(&cluster, 1).await;
     let last = *revisions.last().expect("one");
     assert_eq!(read_to(&mut slow, last).await, revisions);
 }
@@ -154,30 +151,32 @@ async fn a_watch_of_an_empty_range_is_rejected_with_the_reason(program: Program)
         other => panic!("{other:?}"),
     }
     // The stream still serves other watches.
-    let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
+    let mut watcher = watch(&client, Watch::key("k")).await;
     let revision = put(&client, "k", "").await;
     assert_eq!(watcher.next().await.expect("event").revision, revision);
 }
 
 async fn a_dropped_watcher_is_cancelled_at_the_server(program: Program) {
     let (cluster, client) = single(&program).await;
-    let watchers = || metric(&cluster, "etcd_debugging_mvcc_watcher_total");
-    let stays = client.watch(Watch::key("k")).await.expect("watch");
-    let goes = client.watch(Watch::key("k")).await.expect("watch");
+    let stays = watch(&client, Watch::key("k")).await;
+    let goes = watch(&client, Watch::key("k")).await;
     let begun = client.watch(Watch::key("k"));
     drop(begun);
-    while watchers().await != 2 {
-        poll_again().await;
-    }
+    wait_for_watchers(&cluster, 2).await;
     drop(goes);
-    while watchers().await != 1 {
-        poll_again().await;
-    }
+    wait_for_watchers(&cluster, 1).await;
     drop(stays);
 }
 
+/// Waits until the first member has exactly `count` watchers.
+async fn wait_for_watchers(cluster: &Cluster, count: u64) {
+    while metric(cluster, "etcd_debugging_mvcc_watcher_total").await != count {
+        poll_again().await;
+    }
+}
+
 /// Scrapes one metric from the first member.
-async fn metric(cluster: &baton_test_cluster::process::Cluster, name: &str) -> u64 {
+async fn metric(cluster: &Cluster, name: &str) -> u64 {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let address = cluster.members[0].address();
     let mut stream = tokio::net::TcpStream::connect(&address)
@@ -205,11 +204,8 @@ impl pb::watch_server::Watch for Leaderless {
         &self,
         request: tonic::Request<tonic::Streaming<pb::WatchRequest>>,
     ) -> Result<tonic::Response<Self::WatchStream>, tonic::Status> {
-        if request
-            .metadata()
-            .get("hasleader")
-            .is_some_and(|value| value == "true")
-        {
+        let has_leader = request.metadata().get("hasleader");
+        if has_leader.is_some_and(|value| value == "true") {
             return Err(tonic::Status::unavailable("etcdserver: no leader"));
         }
         Ok(tonic::Response::new(tokio_stream::pending()))
@@ -236,7 +232,7 @@ async fn a_watch_fails_over_from_a_member_without_a_leader(program: Program) {
     };
     let client = Client::with_options([&fake], options).expect("client");
     add_fallback(&client, &cluster.urls()[0]);
-    let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
+    let mut watcher = watch(&client, Watch::key("k")).await;
     let revision = put(&direct, "k", "").await;
     assert_eq!(watcher.next().await.expect("event").revision, revision);
 }
@@ -245,10 +241,10 @@ async fn a_watch_fails_over_when_its_creation_times_out(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = short_attempt_client(&proxy.endpoint());
-    let mut first = client.watch(Watch::key("k")).await.expect("watch");
+    let mut first = watch(&client, Watch::key("k")).await;
     add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
-    let mut second = client.watch(Watch::key("k")).await.expect("watch");
+    let mut second = watch(&client, Watch::key("k")).await;
     let revision = put(&direct, "k", "").await;
     assert_eq!(first.next().await.expect("event").revision, revision);
     assert_eq!(second.next().await.expect("event").revision, revision);
@@ -257,19 +253,13 @@ async fn a_watch_fails_over_when_its_creation_times_out(program: Program) {
 /// etcd 3.4 has no flag for the interval.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_notifications_keep_an_idle_watch_ahead_of_compaction() {
-    let Some(program) = crate::baton() else {
-        return;
-    };
-    let program = program.flag("--watch-progress-notify-interval=100ms");
+    let program = Program::built_baton().flag("--watch-progress-notify-interval=100ms");
     crate::with_timeout(async {
         let (mut cluster, direct) = single(&program).await;
         let proxy = Proxy::of(&cluster.urls()[0]).await;
         let client = Client::new([proxy.endpoint()]).expect("client");
-        let mut watcher = client.watch(Watch::key("idle")).await.expect("watch");
-        let mut notified = client
-            .watch(Watch::key("idle").progress())
-            .await
-            .expect("watch");
+        let mut watcher = watch(&client, Watch::key("idle")).await;
+        let mut notified = watch(&client, Watch::key("idle").progress()).await;
         put(&direct, "other", "").await;
         let last = put(&direct, "other", "").await;
         while notified.next().await.expect("progress").revision < last {}
@@ -291,7 +281,7 @@ async fn an_idle_watch_fails_over_when_a_read_times_out(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = short_attempt_client(&proxy.endpoint());
-    let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
+    let mut watcher = watch(&client, Watch::key("k")).await;
     add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
     client.get("k").await.expect("get");
@@ -304,22 +294,19 @@ async fn an_idle_watch_fails_over_when_a_read_times_out(program: Program) {
 fn a_client_outlives_the_runtime_it_was_used_in() {
     let runtime = || tokio::runtime::Runtime::new().expect("a runtime");
     let serving = runtime();
-    let Some(program) = crate::baton() else {
-        return;
-    };
+    let program = Program::built_baton();
     let (_cluster, client) = serving.block_on(single(&program));
     let first = runtime();
     let (lease, mut watcher) = first.block_on(async {
-        let lease = client.grant(std::time::Duration::from_secs(60), 0).await;
-        let lease = lease.expect("grant").id;
+        let lease = grant(&client).await;
         client.renew(lease).await.expect("renewal");
-        (lease, client.watch(Watch::key("k")).await.expect("watch"))
+        (lease, watch(&client, Watch::key("k")).await)
     });
     drop(first);
     runtime().block_on(crate::with_timeout(async {
         watcher.next().await.expect_err("its task is gone");
         assert!(client.renew(lease).await.expect("renewal").is_some());
-        let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
+        let mut watcher = watch(&client, Watch::key("k")).await;
         let revision = put(&client, "k", "").await;
         assert_eq!(watcher.next().await.expect("event").revision, revision);
     }));
