@@ -264,7 +264,8 @@ async fn progress_notifications_keep_an_idle_watch_ahead_of_compaction() {
         let last = put(&direct, "other", "").await;
         while notified.next().await.expect("progress").revision < last {}
         // After another round of notifications, the other watch has received this revision too.
-        notified.next().await.expect("progress");
+        let later = put(&direct, "other", "").await;
+        while notified.next().await.expect("progress").revision < later {}
         proxy.set(Mode::Cut);
         direct.compact(last, false).await.expect("compact");
         cluster.members[0].kill();
