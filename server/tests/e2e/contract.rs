@@ -2,37 +2,23 @@
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::Cluster;
 use baton_test_cluster::watcher::{Stream, create_request};
 use bytes::Bytes;
 use pb::downgrade_request::DowngradeAction;
 use pb::range_request::SortOrder;
 use pb::request_op::Request as Op;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request};
 
 use crate::baton;
-use crate::support::{next_response, stable_leader, start_single, until};
-
-fn code_and_message(status: &Status) -> (Code, &str) {
-    (status.code(), status.message())
-}
-
-fn all_of(prefix: &'static str, end: &'static str) -> pb::RangeRequest {
-    pb::RangeRequest {
-        key: prefix.into(),
-        range_end: end.into(),
-        ..pb::RangeRequest::default()
-    }
-}
+use crate::support::requests::range;
+use crate::support::{
+    assert_fails, id_of, next_response, stable_leader, start_cluster, start_single, until,
+};
 
 async fn streamed(client: &Client, request: pb::RangeRequest) -> Vec<pb::RangeResponse> {
-    let mut stream = client
-        .kv()
-        .range_stream(request)
-        .await
-        .expect("a stream")
-        .into_inner();
+    let response = client.kv().range_stream(request).await;
+    let mut stream = response.expect("a stream").into_inner();
     let mut parts = Vec::new();
     while let Some(part) = stream.message().await.expect("a working stream") {
         parts.push(part.range_response.expect("a response"));
@@ -48,24 +34,20 @@ async fn range_stream_returns_the_range_in_chunks_with_metadata_in_the_last() {
         client.put(format!("k{number:02}"), "v").await.expect("put");
     }
     for request in [
-        all_of("k", "l"),
+        range("k", "l"),
         pb::RangeRequest {
             limit: 30,
             revision: 40,
-            ..all_of("k", "l")
+            ..range("k", "l")
         },
         pb::RangeRequest {
             count_only: true,
-            ..all_of("k", "l")
+            ..range("k", "l")
         },
-        all_of("nothing", ""),
+        range("nothing", ""),
     ] {
-        let whole = client
-            .kv()
-            .range(request.clone())
-            .await
-            .expect("range")
-            .into_inner();
+        let whole = client.kv().range(request.clone()).await;
+        let whole = whole.expect("range").into_inner();
         let mut parts = streamed(&client, request.clone()).await;
         let last = parts.pop().expect("at least one part");
         assert!(!parts.is_empty() || whole.kvs.len() <= 10, "{request:?}");
@@ -93,7 +75,7 @@ async fn range_stream_rejects_custom_orders_revision_filters_and_future_revision
         (
             pb::RangeRequest {
                 sort_order: SortOrder::Descend.into(),
-                ..all_of("k", "l")
+                ..range("k", "l")
             },
             Code::Unimplemented,
             "RangeStream does not support custom sort orders",
@@ -101,7 +83,7 @@ async fn range_stream_rejects_custom_orders_revision_filters_and_future_revision
         (
             pb::RangeRequest {
                 min_mod_revision: 1,
-                ..all_of("k", "l")
+                ..range("k", "l")
             },
             Code::Unimplemented,
             "RangeStream does not support revision filters",
@@ -109,15 +91,14 @@ async fn range_stream_rejects_custom_orders_revision_filters_and_future_revision
         (
             pb::RangeRequest {
                 revision: 99,
-                ..all_of("k", "l")
+                ..range("k", "l")
             },
             Code::OutOfRange,
             "etcdserver: mvcc: required revision is a future revision",
         ),
     ];
     for (request, code, text) in cases {
-        let error = client.kv().range_stream(request).await.expect_err(text);
-        assert_eq!(code_and_message(&error), (code, text));
+        assert_fails(client.kv().range_stream(request).await, code, text);
     }
 }
 
@@ -127,7 +108,7 @@ async fn an_unknown_sort_order_is_rejected_in_a_transaction_too() {
     let client = cluster.members[0].client();
     let range = pb::RangeRequest {
         sort_order: 7,
-        ..all_of("k", "l")
+        ..range("k", "l")
     };
     let txn = pb::TxnRequest {
         success: vec![pb::RequestOp {
@@ -135,11 +116,9 @@ async fn an_unknown_sort_order_is_rejected_in_a_transaction_too() {
         }],
         ..pb::TxnRequest::default()
     };
-    let error = client.kv().txn(txn).await.expect_err("an error");
-    assert_eq!(
-        code_and_message(&error),
-        (Code::InvalidArgument, "etcdserver: invalid sort option")
-    );
+    let result = client.kv().txn(txn).await;
+    let message = "etcdserver: invalid sort option";
+    assert_fails(result, Code::InvalidArgument, message);
 }
 
 #[tokio::test]
@@ -187,64 +166,33 @@ async fn status_member_list_and_defragment_responses_match_etcd() {
     assert_eq!(status.db_size_quota, 2 << 30);
     assert_eq!(status.storage_version, "3.7.0");
     assert_eq!(status.errors, Vec::<String>::new());
-    let list = client
-        .cluster()
-        .member_list(pb::MemberListRequest { linearizable: true })
-        .await
-        .expect("a list")
-        .into_inner();
+    let request = pb::MemberListRequest { linearizable: true };
+    let list = client.cluster().member_list(request).await;
+    let list = list.expect("a list").into_inner();
     assert_eq!(list.header.expect("a header").revision, 0);
     assert_eq!(list.members.len(), 1);
-    let defragmented = client
-        .maintenance()
-        .defragment(pb::DefragmentRequest {})
-        .await
-        .expect("defragment")
-        .into_inner();
-    assert_eq!(defragmented.header, None);
+    let request = pb::DefragmentRequest {};
+    let defragmented = client.maintenance().defragment(request).await;
+    assert_eq!(defragmented.expect("defragment").into_inner().header, None);
 }
 
 #[tokio::test]
 async fn move_leader_must_be_sent_to_the_leader_and_name_a_voter() {
-    let mut cluster = Cluster::start(&stable_leader(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&stable_leader(), 3).await;
     let leader = cluster.leader().await.expect("a leader");
     let (at_leader, at_follower) = (
         cluster.members[leader].client(),
         cluster.members[(leader + 1) % 3].client(),
     );
-    let follower = at_follower.status().await.expect("status");
-    let follower = follower.header.expect("a header").member_id;
+    let follower = id_of(&at_follower).await;
     let to = |target_id| pb::MoveLeaderRequest { target_id };
-    let error = at_follower
-        .maintenance()
-        .move_leader(to(follower))
-        .await
-        .expect_err("a follower");
-    assert_eq!(
-        code_and_message(&error),
-        (Code::FailedPrecondition, "etcdserver: not leader")
-    );
-    let error = at_leader
-        .maintenance()
-        .move_leader(to(1))
-        .await
-        .expect_err("an unknown member");
-    assert_eq!(
-        code_and_message(&error),
-        (
-            Code::FailedPrecondition,
-            "etcdserver: bad leader transferee"
-        )
-    );
-    let moved = at_leader
-        .maintenance()
-        .move_leader(to(follower))
-        .await
-        .expect("a move")
-        .into_inner();
-    assert_eq!(moved.header, None);
+    let result = at_follower.maintenance().move_leader(to(follower)).await;
+    assert_fails(result, Code::FailedPrecondition, "etcdserver: not leader");
+    let result = at_leader.maintenance().move_leader(to(1)).await;
+    let message = "etcdserver: bad leader transferee";
+    assert_fails(result, Code::FailedPrecondition, message);
+    let moved = at_leader.maintenance().move_leader(to(follower)).await;
+    assert_eq!(moved.expect("a move").into_inner().header, None);
     let leader = at_leader.status().await.expect("status").leader;
     assert_eq!(leader, follower);
 }
@@ -271,7 +219,7 @@ async fn a_watch_from_a_negative_revision_is_cancelled_on_creation() {
 #[tokio::test]
 async fn only_watchers_that_request_it_get_periodic_progress_notifications() {
     let program = baton().flag("--watch-progress-notify-interval=100ms");
-    let cluster = Cluster::start(&program, 1).await.expect("a server");
+    let cluster = start_cluster(&program, 1).await;
     let client = cluster.members[0].client();
     let create = |progress_notify, watch_id| {
         create_request(pb::WatchCreateRequest {
@@ -301,9 +249,7 @@ async fn only_watchers_that_request_it_get_periodic_progress_notifications() {
 
 #[tokio::test]
 async fn a_request_that_requires_a_leader_fails_without_one() {
-    let mut cluster = Cluster::start(&baton(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&baton(), 3).await;
     let client = cluster.members[0].client();
     let with_leader = || {
         let mut request = Request::new(pb::RangeRequest {
@@ -320,11 +266,8 @@ async fn a_request_that_requires_a_leader_fails_without_one() {
     cluster.members[2].kill();
     let is_leaderless = async || client.status().await.is_ok_and(|status| status.leader == 0);
     until("the loss of the leader", is_leaderless).await;
-    let error = client.kv().range(with_leader()).await;
-    assert_eq!(
-        code_and_message(&error.expect_err("no leader")),
-        (Code::Unavailable, "etcdserver: no leader")
-    );
+    let result = client.kv().range(with_leader()).await;
+    assert_fails(result, Code::Unavailable, "etcdserver: no leader");
     let errors = client.status().await.expect("status").errors;
     assert_eq!(errors, ["etcdserver: no leader"]);
 }
@@ -333,15 +276,10 @@ async fn a_request_that_requires_a_leader_fails_without_one() {
 async fn a_client_api_version_that_is_not_utf8_is_rejected() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
-    let mut request = Request::new(all_of("k", "l"));
+    let mut request = Request::new(range("k", "l"));
     let version = MetadataValue::try_from(&b"3.\xff"[..]).expect("opaque bytes");
     request.metadata_mut().insert("client-api-version", version);
-    let error = client.kv().range(request).await.expect_err("an error");
-    assert_eq!(
-        code_and_message(&error),
-        (
-            Code::InvalidArgument,
-            "etcdserver: invalid client api version"
-        )
-    );
+    let result = client.kv().range(request).await;
+    let message = "etcdserver: invalid client api version";
+    assert_fails(result, Code::InvalidArgument, message);
 }

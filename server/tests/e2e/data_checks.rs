@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::baton;
-use crate::support::{TIMEOUT, id_of, log, until, until_logged};
+use crate::support::{TIMEOUT, id_of, log, start_cluster, until, until_logged};
 
 /// The revision of the only write to `k`.
 const WRITTEN: i64 = 2;
@@ -28,7 +28,7 @@ const REPAIRED: &str = "consistent with the majority again";
 
 async fn start(program: Program, count: usize) -> Cluster {
     let program = program.flag("--strict-reconfig-check=false");
-    let cluster = Cluster::start(&program, count).await.expect("a cluster");
+    let cluster = start_cluster(&program, count).await;
     let client = cluster.members[0].client();
     assert_eq!(client.put("k", "right").await.expect("a write"), WRITTEN);
     cluster

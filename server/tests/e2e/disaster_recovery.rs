@@ -1,9 +1,9 @@
 //! The keys that the recovery safeguards change. `ctl/tests/disaster_recovery.rs` tests the full procedures.
 
-use baton_proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
-use baton_test_cluster::process::Cluster;
+use baton_proto::etcdserverpb::LeaseGrantRequest;
 
 use crate::baton;
+use crate::support::{requests, start_cluster};
 
 #[tokio::test]
 async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
@@ -26,7 +26,7 @@ async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
         ("lock/1d", 0x1d, "waiter", None),
     ];
     let program = baton().flag("--value-cache-bytes=0");
-    let mut cluster = Cluster::start(&program, 1).await.expect("a cluster");
+    let mut cluster = start_cluster(&program, 1).await;
     let member = &mut cluster.members[0];
     let client = member.client();
     for (key, lease, value, _) in keys {
@@ -37,12 +37,7 @@ async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
             };
             client.lease().lease_grant(grant).await.expect("a lease");
         }
-        let put = PutRequest {
-            key: key.into(),
-            value: value.into(),
-            lease,
-            ..PutRequest::default()
-        };
+        let put = requests::leased_put(key, value, lease);
         client.kv().put(put).await.expect("a put");
     }
     member.kill();
@@ -58,10 +53,7 @@ async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
     cluster.ready().await.expect("the member serves");
     let client = cluster.members[0].client();
     for (key, _, _, expected) in keys {
-        let range = RangeRequest {
-            key: key.into(),
-            ..RangeRequest::default()
-        };
+        let range = requests::get(key);
         let found = client.kv().range(range).await.expect("a read");
         let found = found.into_inner().kvs.pop().map(|pair| pair.value);
         assert_eq!(found.as_deref(), expected.map(str::as_bytes), "{key}");

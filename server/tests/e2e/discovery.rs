@@ -5,7 +5,7 @@ use baton_test_cluster::dns::Dns;
 use baton_test_cluster::process::{Cluster, Member};
 
 use crate::baton;
-use crate::support::startup_error;
+use crate::support::{start_cluster, startup_error};
 
 /// Starts all members with `flags` instead of `--initial-cluster`, and checks that they form one cluster.
 async fn form(cluster: &mut Cluster, flags: &[String]) {
@@ -92,7 +92,7 @@ async fn a_member_without_exactly_one_srv_record_fails_to_start() {
 
 #[tokio::test]
 async fn members_bootstrap_through_a_discovery_cluster() {
-    let service = Cluster::start(&baton(), 1).await.expect("another cluster");
+    let service = start_cluster(&baton(), 1).await;
     let client = service.members[0].client();
     let flags = [
         "--discovery-token=t0".to_owned(),

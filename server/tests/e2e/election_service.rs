@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tonic::{Code, Streaming};
 
 use crate::support::{
-    Fixture, TIMEOUT, campaign, code_and_message, grant, read_queue, revoke, token, until_queue_is,
-    until_queue_len,
+    Fixture, assert_fails, campaign, grant, next_message, read_queue, requests, revoke, token,
+    until_queue_is, until_queue_len,
 };
 
 fn text(bytes: &Bytes) -> String {
@@ -46,21 +46,20 @@ async fn observe(client: &Client, name: &str) -> Streaming<pb::LeaderResponse> {
 
 /// Returns the lease and value of the next observed leader.
 async fn next(stream: &mut Streaming<pb::LeaderResponse>) -> (i64, String) {
-    let message = tokio::time::timeout(TIMEOUT, stream.message()).await;
-    let response = message.expect("timed out").expect("no error");
-    let kv = response.expect("an open stream").kv.expect("a pair");
+    let kv = next_message(stream).await.kv.expect("a pair");
     (kv.lease, text(&kv.value))
 }
 
-/// Campaigns in an election without a leader.
-async fn win(client: &Client, name: &str, value: &str) -> pb::LeaderKey {
-    let lease = grant(client, 600).await;
-    let response = campaign(client, name, lease, value).response().await;
-    response
-        .expect("win the election")
-        .into_inner()
-        .leader
-        .expect("a key")
+/// Campaigns and waits until elected.
+async fn lead(client: &Client, lease: i64, value: &str) -> tonic::Response<pb::CampaignResponse> {
+    let response = campaign(client, "post", lease, value).response().await;
+    response.expect("win the election")
+}
+
+/// Campaigns with a new lease in an election without a leader.
+async fn win(client: &Client, value: &str) -> pb::LeaderKey {
+    let response = lead(client, grant(client, 600).await, value).await;
+    response.into_inner().leader.expect("a key")
 }
 
 #[tokio::test]
@@ -68,10 +67,7 @@ async fn campaign_returns_the_leader_key_with_its_revision_and_lease() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let lease = grant(client, 600).await;
-    let response = campaign(client, "post", lease, "me")
-        .response()
-        .await
-        .unwrap();
+    let response = lead(client, lease, "me").await;
     let token = token(&response);
     let response = response.into_inner();
     let leader = response.leader.unwrap();
@@ -89,14 +85,8 @@ async fn campaigning_again_updates_the_value_and_keeps_the_position() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let lease = grant(client, 600).await;
-    let first = campaign(client, "post", lease, "old")
-        .response()
-        .await
-        .unwrap();
-    let again = campaign(client, "post", lease, "new")
-        .response()
-        .await
-        .unwrap();
+    let first = lead(client, lease, "old").await;
+    let again = lead(client, lease, "new").await;
     assert_eq!(token(&first), token(&again));
     let (entries, _) = read_queue(client, "post").await;
     assert_eq!(entries.len(), 1);
@@ -112,49 +102,36 @@ async fn campaigning_again_updates_the_value_and_keeps_the_position() {
 async fn a_candidate_whose_lease_is_revoked_fails_at_once_and_never_leads() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let leader = win(client, "post", "first").await;
+    let leader = win(client, "first").await;
     let lease = grant(client, 600).await;
     let waiting = campaign(client, "post", lease, "second");
     until_queue_len(client, "post", 2).await;
     revoke(client, lease).await;
-    assert_eq!(
-        code_and_message(waiting.response().await),
-        (Code::Unknown, "election: session is expired".to_owned())
-    );
+    let result = waiting.response().await;
+    assert_fails(result, Code::Unknown, "election: session is expired");
     resign(client, Some(leader)).await.unwrap();
-    assert_eq!(
-        code_and_message(client.election().leader(named("post")).await),
-        (Code::Unknown, "election: no leader".to_owned())
-    );
+    let result = client.election().leader(named("post")).await;
+    assert_fails(result, Code::Unknown, "election: no leader");
 }
 
 #[tokio::test]
 async fn errors_match_etcd() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let unset = (
-        Code::Unknown,
-        "\"leader\" field must be provided".to_owned(),
-    );
-    assert_eq!(code_and_message(proclaim(client, None, "v").await), unset);
-    assert_eq!(code_and_message(resign(client, None).await), unset);
-    assert_eq!(
-        code_and_message(campaign(client, "post", 4711, "v").response().await),
-        (
-            Code::Unknown,
-            "etcdserver: requested lease not found".to_owned()
-        )
-    );
-    let leader = win(client, "post", "v").await;
-    let not_leader = (Code::Unknown, "election: not leader".to_owned());
+    let unset = "\"leader\" field must be provided";
+    assert_fails(proclaim(client, None, "v").await, Code::Unknown, unset);
+    assert_fails(resign(client, None).await, Code::Unknown, unset);
+    let result = campaign(client, "post", 4711, "v").response().await;
+    let message = "etcdserver: requested lease not found";
+    assert_fails(result, Code::Unknown, message);
+    let leader = win(client, "v").await;
+    let not_leader = "election: not leader";
     let stale = pb::LeaderKey {
         rev: leader.rev - 1,
         ..leader.clone()
     };
-    assert_eq!(
-        code_and_message(proclaim(client, Some(stale.clone()), "w").await),
-        not_leader
-    );
+    let result = proclaim(client, Some(stale.clone()), "w").await;
+    assert_fails(result, Code::Unknown, not_leader);
     resign(client, Some(stale)).await.expect("without effect");
     until_queue_is(client, "post", &[leader.lease]).await;
     resign(client, Some(leader.clone())).await.unwrap();
@@ -163,10 +140,8 @@ async fn errors_match_etcd() {
             rev,
             ..leader.clone()
         };
-        assert_eq!(
-            code_and_message(proclaim(client, Some(deposed), "w").await),
-            not_leader
-        );
+        let result = proclaim(client, Some(deposed), "w").await;
+        assert_fails(result, Code::Unknown, not_leader);
     }
     until_queue_len(client, "post", 0).await;
 }
@@ -176,33 +151,22 @@ async fn observe_reports_exactly_the_leaders_and_their_values() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let mut stream = observe(client, "post").await;
-    let first = win(client, "post", "a").await;
+    let first = win(client, "a").await;
     assert_eq!(next(&mut stream).await, (first.lease, "a".into()));
 
     let lease = grant(client, 600).await;
     let second = campaign(client, "post", lease, "b");
     until_queue_len(client, "post", 2).await;
     // Neither a waiting candidate's new value nor a foreign key under the prefix is observed.
-    let (key, value) = (format!("post/{lease:x}"), "c".to_owned());
-    let put = baton_proto::etcdserverpb::PutRequest {
-        key: key.into(),
-        value: value.into(),
-        lease,
-        ..Default::default()
-    };
+    let put = requests::leased_put(format!("post/{lease:x}"), "c", lease);
     client.kv().put(put).await.unwrap();
     client.put("post/zzz", "d").await.unwrap();
     proclaim(client, Some(first.clone()), "a2").await.unwrap();
     assert_eq!(next(&mut stream).await, (first.lease, "a2".into()));
 
     resign(client, Some(first)).await.unwrap();
-    let second = second
-        .response()
-        .await
-        .unwrap()
-        .into_inner()
-        .leader
-        .unwrap();
+    let second = second.response().await.unwrap();
+    let second = second.into_inner().leader.unwrap();
     assert_eq!(next(&mut stream).await, (second.lease, "c".into()));
     // The foreign key has no lease, and becomes the leader next.
     revoke(client, second.lease).await;
@@ -218,7 +182,7 @@ async fn observe_reports_exactly_the_leaders_and_their_values() {
 async fn observe_skips_no_leader_in_a_rapid_succession() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let first = win(client, "post", "first").await;
+    let first = win(client, "first").await;
     let mut stream = observe(client, "post").await;
     assert_eq!(next(&mut stream).await.1, "first");
     for number in 1..100 {
@@ -227,10 +191,7 @@ async fn observe_skips_no_leader_in_a_rapid_succession() {
     }
     // Delete concurrently, so that the observer lags behind the store.
     let deletions = (1..100).map(|number| async move {
-        let request = baton_proto::etcdserverpb::DeleteRangeRequest {
-            key: format!("post/{number}").into(),
-            ..Default::default()
-        };
+        let request = requests::delete(format!("post/{number}"));
         let deleted = client.kv().delete_range(request).await.unwrap();
         (deleted.into_inner().header.unwrap().revision, number)
     });
@@ -240,7 +201,7 @@ async fn observe_skips_no_leader_in_a_rapid_succession() {
     };
     let (resigned_at, mut deleted) =
         tokio::join!(resignation, futures_util::future::join_all(deletions));
-    win(client, "post", "last").await;
+    win(client, "last").await;
     deleted.sort_unstable();
     let mut remaining: Vec<i32> = (1..100).collect();
     let mut expected = Vec::new();

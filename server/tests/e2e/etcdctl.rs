@@ -5,14 +5,12 @@ use baton_test_cluster::process::Cluster;
 use baton_test_cluster::skip;
 
 use crate::baton;
-use crate::support::stable_leader;
+use crate::support::{stable_leader, start_cluster};
 
 /// Covers the commands that dial each endpoint separately.
 #[tokio::test]
 async fn etcdctl_accepts_urls_as_endpoints() {
-    let mut cluster = Cluster::start(&stable_leader(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&stable_leader(), 3).await;
     let urls = cluster.urls();
     let Some(etcdctl) = Etcdctl::installed(&urls) else {
         skip("etcdctl is not installed");

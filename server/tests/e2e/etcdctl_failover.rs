@@ -13,6 +13,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
 use crate::baton;
+use crate::support::{start_cluster, start_member};
 
 /// Number of etcdctl processes that compete for the lock.
 const CONTENDERS: usize = 5;
@@ -153,9 +154,7 @@ async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: b
         skip("etcdctl is not installed");
         return;
     };
-    let mut cluster = Cluster::start(&baton(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&baton(), 3).await;
     let mut contenders = Contenders::start(&etcdctl, &cluster, prefix, arguments).await;
     let queue = queue_keys(&cluster, prefix).await;
     assert_eq!(queue.len(), CONTENDERS);
@@ -172,8 +171,7 @@ async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: b
             let leader = cluster.leader().await.expect("a leader");
             cluster.members[leader].kill();
             contenders.kill(number).await;
-            cluster.members[leader].start().expect("start");
-            cluster.ready().await.expect("wait until ready");
+            start_member(&mut cluster, leader).await;
         } else {
             contenders.kill(number).await;
         }

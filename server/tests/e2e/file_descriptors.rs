@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 
 use crate::baton;
 use crate::support::http::{metrics, value};
-use crate::support::{TIMEOUT, startup_error, until};
+use crate::support::{TIMEOUT, start_cluster, startup_error, until};
 
 /// Returns a server that starts after the `ulimit` commands in `limits`.
 pub fn limited(limits: &str) -> Program {
@@ -30,15 +30,14 @@ pub async fn silent_connections(member: &Member, size: usize) -> Vec<TcpStream> 
 #[tokio::test]
 async fn the_soft_limit_is_raised_to_the_hard_one() {
     let program = limited("ulimit -n 320 && ulimit -Sn 100");
-    let cluster = Cluster::start(&program, 1).await.expect("a server");
+    let cluster = start_cluster(&program, 1).await;
     let page = metrics(&cluster.members[0]).await;
     assert_eq!(value(&page, "process_max_fds"), 320.0);
 }
 
 #[tokio::test]
 async fn idle_connections_leave_descriptors_for_the_wal_and_the_state_store() {
-    let cluster = Cluster::start(&limited("ulimit -n 320"), 1).await;
-    let cluster = cluster.expect("a server");
+    let cluster = start_cluster(&limited("ulimit -n 320"), 1).await;
     let member = &cluster.members[0];
     let client = member.client();
     client.revision().await.expect("a connection");
@@ -52,8 +51,7 @@ async fn idle_connections_leave_descriptors_for_the_wal_and_the_state_store() {
 
 #[tokio::test]
 async fn a_member_with_too_many_connections_still_answers_health_checks() {
-    let cluster = Cluster::start(&limited("ulimit -n 320"), 1).await;
-    let cluster = cluster.expect("a server");
+    let cluster = start_cluster(&limited("ulimit -n 320"), 1).await;
     let member = &cluster.members[0];
     let _idle = silent_connections(member, TOO_MANY_CONNECTIONS).await;
     let response = async {
@@ -80,8 +78,7 @@ async fn health(address: &str) -> std::io::Result<String> {
 
 #[tokio::test]
 async fn rejected_clients_are_counted_and_served_once_connections_close() {
-    let cluster = Cluster::start(&limited("ulimit -n 320"), 1).await;
-    let cluster = cluster.expect("a server");
+    let cluster = start_cluster(&limited("ulimit -n 320"), 1).await;
     let member = &cluster.members[0];
     let idle = silent_connections(member, TOO_MANY_CONNECTIONS).await;
     // A descriptor that the server frees in the meantime goes to the next client.

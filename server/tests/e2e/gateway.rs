@@ -1,6 +1,6 @@
 //! The JSON gateway to the gRPC services.
 
-use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::process::Program;
 use baton_test_cluster::skip;
 use futures_util::{SinkExt, StreamExt};
 use http_body_util::BodyExt;
@@ -14,7 +14,7 @@ use tower::ServiceExt;
 use crate::baton;
 use crate::support::auth::enable_auth_over_http;
 use crate::support::http::{Page, post, send};
-use crate::support::start_single;
+use crate::support::{start_cluster, start_single};
 
 /// Paths and request bodies that get the same response from every etcd since 3.4.
 const EXCHANGES: &[(&str, &str)] = &[
@@ -92,8 +92,8 @@ async fn responses_match_etcd() {
         skip("etcd is not installed");
         return;
     };
-    let ours = Cluster::start(&baton(), 1).await.expect("Baton starts");
-    let theirs = Cluster::start(&etcd, 1).await.expect("etcd starts");
+    let ours = start_cluster(&baton(), 1).await;
+    let theirs = start_cluster(&etcd, 1).await;
     for (path, body) in EXCHANGES {
         let (ours, theirs) = tokio::join!(
             post(&ours.members[0], path, "", body),
@@ -172,9 +172,7 @@ async fn a_watch_streams_one_json_line_per_change() {
 
 #[tokio::test]
 async fn the_authorization_header_carries_the_auth_token() {
-    let cluster = Cluster::start(&baton().flag("--bcrypt-cost=4"), 1)
-        .await
-        .expect("start");
+    let cluster = start_cluster(&baton().flag("--bcrypt-cost=4"), 1).await;
     let member = &cluster.members[0];
     enable_auth_over_http(member).await;
     let put = async |headers: &str| {

@@ -11,10 +11,10 @@ use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::instance::Status;
 use baton_proto::v1::{
-    ArriveAtLatchRequest, AskToReleaseRequest, CountRequest, FindServiceRequest, FollowRequest,
-    HandOverRequest, Held, HoldRequest, HoldResponse, Instance, ProclaimRequest, PushJobRequest,
-    Wait, WaitAtLatchRequest, Waiting, WhyRequest, ask_to_release_request, hand_over_request,
-    proclaim_request, why_request,
+    ArriveAtLatchRequest, AskToReleaseRequest, AskToReleaseResponse, CountRequest,
+    FindServiceRequest, FollowRequest, HandOverRequest, Held, HoldRequest, HoldResponse, Instance,
+    ProclaimRequest, PushJobRequest, Wait, WaitAtLatchRequest, Waiting, WhyRequest,
+    ask_to_release_request, hand_over_request, proclaim_request, why_request,
 };
 use baton_test_cluster::client::Client;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -23,7 +23,8 @@ use tokio::time::Instant;
 use tonic::{Code, IntoRequest, Streaming};
 
 use crate::support::{
-    Fixture, TIMEOUT, grant, queued_leases, read_queue, until, until_queue_is, until_queue_len,
+    Fixture, TIMEOUT, grant, next_message, queued_leases, read_queue, until, until_queue_is,
+    until_queue_len,
 };
 
 pub struct Call(Streaming<HoldResponse>);
@@ -32,6 +33,13 @@ impl Call {
     pub async fn of(client: &Client, request: impl IntoRequest<HoldRequest>) -> Self {
         let responses = BatonClient::new(client.channel()).hold(request).await;
         Self(responses.expect("a stream").into_inner())
+    }
+
+    /// Starts a call that acquires without waiting.
+    pub async fn holding(client: &Client, request: HoldRequest) -> Self {
+        let mut call = Self::of(client, request).await;
+        call.held().await;
+        call
     }
 
     pub async fn next(&mut self) -> Result<Option<HoldResponse>, tonic::Status> {
@@ -105,11 +113,65 @@ impl Call {
     }
 }
 
-pub fn lock(name: &str) -> HoldRequest {
+pub fn request_for(what: What) -> HoldRequest {
     HoldRequest {
-        what: Some(What::Lock(name.to_owned())),
-        ..HoldRequest::default()
+        what: Some(what),
+        ..Default::default()
     }
+}
+
+pub fn lock(name: &str) -> HoldRequest {
+    request_for(What::Lock(name.to_owned()))
+}
+
+pub fn semaphore(name: &str) -> HoldRequest {
+    request_for(What::Semaphore(name.to_owned()))
+}
+
+pub fn job(queue: &str) -> HoldRequest {
+    request_for(What::Queue(queue.to_owned()))
+}
+
+pub fn candidate(election: &str, priority: u32) -> HoldRequest {
+    HoldRequest {
+        priority: Some(priority),
+        ..request_for(What::Election(election.to_owned()))
+    }
+}
+
+pub fn group_member(group: &str, member: &str) -> HoldRequest {
+    HoldRequest {
+        member: member.to_owned(),
+        ..request_for(What::Group(group.to_owned()))
+    }
+}
+
+pub fn with_ttl(request: HoldRequest, ttl_ms: u32) -> HoldRequest {
+    HoldRequest { ttl_ms, ..request }
+}
+
+pub fn in_session(request: HoldRequest, session: i64) -> HoldRequest {
+    HoldRequest { session, ..request }
+}
+
+/// Returns a request that resumes an existing hold.
+pub fn resuming(request: HoldRequest, session: i64, fencing_token: i64) -> HoldRequest {
+    HoldRequest {
+        session,
+        fencing_token,
+        ..request
+    }
+}
+
+async fn ask_to_release(client: &Client, lock: &str, reason: &str) -> AskToReleaseResponse {
+    let request = AskToReleaseRequest {
+        of: Some(ask_to_release_request::Of::Lock(lock.to_owned())),
+        reason: reason.to_owned(),
+        fencing_token: 0,
+    };
+    let mut baton = BatonClient::new(client.channel());
+    let response = baton.ask_to_release(request).await;
+    response.expect("request the release").into_inner()
 }
 
 #[tokio::test]
@@ -123,18 +185,14 @@ async fn a_waiter_receives_its_position_at_any_member() {
         also: vec!["b".to_owned()],
         ..lock("a")
     };
-    let permit = HoldRequest {
-        what: Some(What::Semaphore("s".to_owned())),
-        ..HoldRequest::default()
-    };
+    let permit = semaphore("s");
     for (held, wanted) in [
         (lock("job"), lock("job")),
         (read, lock("read")),
         (lock("b"), both),
         (permit.clone(), permit),
     ] {
-        let mut holder = Call::of(&fixture.clients[0], held).await;
-        holder.held().await;
+        let holder = Call::holding(&fixture.clients[0], held).await;
         let mut second = Call::of(&fixture.clients[0], wanted.clone()).await;
         assert_eq!(second.event().await, Event::Waiting(Waiting { ahead: 1 }));
         let mut third = Call::of(&fixture.clients[1], wanted).await;
@@ -172,10 +230,7 @@ async fn a_waiter_is_notified_when_its_position_improves() {
 async fn safe_until_is_relative_to_the_start_of_the_call() {
     let fixture = Fixture::of(1).await;
     let ttl_ms = 4500;
-    let request = HoldRequest {
-        ttl_ms,
-        ..lock("job")
-    };
+    let request = with_ttl(lock("job"), ttl_ms);
     let sent = Instant::now();
     let mut call = Call::of(fixture.client(), request).await;
     let mut response = call.response().await.expect("no error");
@@ -205,38 +260,16 @@ pub async fn until_leases_are(client: &Client, expected: &[i64]) {
 async fn a_calls_lease_ends_with_it_unless_another_call_shares_the_lease() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let long = |what| HoldRequest {
-        what: Some(what),
-        ttl_ms: 600_000,
-        ..HoldRequest::default()
-    };
-    let mut stock = Call::of(client, long(What::Lock("stock".to_owned()))).await;
+    let long = |request| with_ttl(request, 600_000);
+    let mut stock = Call::of(client, long(lock("stock"))).await;
     let response = stock.response().await.expect("no error");
     let session = response.session;
-    let asked = AskToReleaseRequest {
-        of: Some(ask_to_release_request::Of::Lock("stock".to_owned())),
-        ..AskToReleaseRequest::default()
-    };
-    let mut baton = BatonClient::new(client.channel());
-    baton
-        .ask_to_release(asked)
-        .await
-        .expect("request the release");
-    let same = HoldRequest {
-        session,
-        ..lock("orders")
-    };
-    let mut orders = Call::of(client, same).await;
-    orders.held().await;
-    let group = HoldRequest {
-        member: "me".to_owned(),
-        ..long(What::Group("workers".to_owned()))
-    };
-    let leads = HoldRequest {
-        priority: Some(1),
-        ..long(What::Election("main".to_owned()))
-    };
-    let permits = long(What::Semaphore("imports".to_owned()));
+    ask_to_release(client, "stock", "").await;
+    let same = in_session(lock("orders"), session);
+    let orders = Call::holding(client, same).await;
+    let group = long(group_member("workers", "me"));
+    let leads = long(candidate("main", 1));
+    let permits = long(semaphore("imports"));
     for request in [group, leads, permits] {
         Call::of(client, request).await.held().await;
     }
@@ -258,15 +291,8 @@ async fn a_holder_fails_over_when_its_member_stops() {
         ..HoldRequest::default()
     };
     let mut call = Call::of(&fixture.clients[0], request.clone()).await;
-    let response = call.response().await.expect("no error");
-    let Some(Event::Held(held)) = response.event else {
-        panic!("not the leader: {response:?}");
-    };
-    let permits = HoldRequest {
-        what: Some(What::Semaphore("imports".to_owned())),
-        ttl_ms: 60_000,
-        ..HoldRequest::default()
-    };
+    let (session, held) = call.held_with_session().await;
+    let permits = with_ttl(semaphore("imports"), 60_000);
     let mut importing = Call::of(&fixture.clients[0], permits.clone()).await;
     let import = importing.response().await.expect("no error");
     let stopped = fixture.cluster.members[0].terminate().await;
@@ -279,10 +305,7 @@ async fn a_holder_fails_over_when_its_member_stops() {
     };
     assert_eq!(end.unwrap_err().code(), Code::Unavailable);
 
-    let again = HoldRequest {
-        session: response.session,
-        ..request
-    };
+    let again = in_session(request, session);
     let other = &fixture.clients[1];
     let mut call = Call::of(other, again).await;
     assert_eq!(call.held().await, held);
@@ -306,16 +329,12 @@ async fn a_hold_resumed_at_another_member_outlives_its_first_call() {
     let fixture = Fixture::of(3).await;
     let (one, other) = (&fixture.clients[0], &fixture.clients[1]);
     let lease = grant(one, 600).await;
-    let request = HoldRequest {
-        session: lease,
-        ..lock("job")
-    };
+    let request = in_session(lock("job"), lease);
     let mut first = Call::of(one, request.clone()).await;
     let held = first.held().await;
     let mut again = Call::of(other, request).await;
     assert_eq!(again.held().await, held);
-    let mut later = Call::of(one, lock("later")).await;
-    later.held().await;
+    let later = Call::holding(one, lock("later")).await;
     drop(first);
     // The member removes keys in the order in which their calls end.
     drop(later);
@@ -329,20 +348,10 @@ async fn a_hold_resumed_at_another_member_outlives_its_first_call() {
 async fn a_holder_does_not_receive_release_requests_for_an_earlier_hold() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let mut baton = BatonClient::new(client.channel());
-    let request = HoldRequest {
-        session: grant(client, 600).await,
-        ..lock("job")
-    };
+    let request = in_session(lock("job"), grant(client, 600).await);
     for reason in ["first", "second"] {
-        let mut holder = Call::of(client, request.clone()).await;
-        holder.held().await;
-        let ask = AskToReleaseRequest {
-            of: Some(ask_to_release_request::Of::Lock("job".to_owned())),
-            reason: reason.to_owned(),
-            fencing_token: 0,
-        };
-        baton.ask_to_release(ask).await.expect("a response");
+        let mut holder = Call::holding(client, request.clone()).await;
+        ask_to_release(client, "job", reason).await;
         let Event::ReleaseRequested(asked) = holder.event().await else {
             panic!("expected a release request");
         };
@@ -365,18 +374,12 @@ async fn a_hung_holder_loses_the_lock_at_its_time_limit() {
     // Unlike `held`, this accepts a response that was delayed until `safe_ms` reached 0.
     let (_, held) = hung.held_with_session().await;
     let mut next = Call::of(client, lock("job")).await;
-    let token = loop {
-        if let Event::Held(held) = next.event().await {
-            break held.fencing_token;
-        }
-    };
+    let token = next.eventually_held().await.fencing_token;
     assert!(token > held.fencing_token);
     assert_eq!(hung.lost().await, "its time limit is over");
     let instance = HoldRequest {
-        what: Some(What::Group("workers".to_owned())),
-        member: "one".to_owned(),
         time_limit_ms: 300,
-        ..HoldRequest::default()
+        ..group_member("workers", "one")
     };
     let error = BatonClient::new(client.channel()).hold(instance).await;
     assert_eq!(error.unwrap_err().code(), Code::InvalidArgument);
@@ -413,11 +416,9 @@ async fn a_leader_hands_over_to_the_named_candidate() {
     let client = fixture.client();
     let mut baton = BatonClient::new(client.channel());
     let candidate = |value: &str, priority| HoldRequest {
-        what: Some(What::Election("main".to_owned())),
         value: value.to_owned(),
-        priority: Some(priority),
         ttl_ms: 60_000,
-        ..HoldRequest::default()
+        ..candidate("main", priority)
     };
     let mut leader = Call::of(client, candidate("one", 5)).await;
     let fencing_token = leader.held().await.fencing_token;
@@ -460,11 +461,9 @@ async fn a_successor_that_disconnects_during_a_handover_leaves_no_leader() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let candidate = |value: &str| HoldRequest {
-        what: Some(What::Election("main".to_owned())),
         value: value.to_owned(),
-        priority: Some(1),
         ttl_ms: 300_000,
-        ..HoldRequest::default()
+        ..candidate("main", 1)
     };
     for is_late in [true, false].repeat(10) {
         let mut leader = Call::of(client, candidate("one")).await;
@@ -495,31 +494,20 @@ async fn a_successor_that_disconnects_during_a_handover_leaves_no_leader() {
 async fn a_leader_with_a_priority_resumes_while_candidates_wait() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let candidate = |priority| HoldRequest {
-        what: Some(What::Election("main".to_owned())),
-        priority: Some(priority),
-        ..HoldRequest::default()
-    };
+    let candidate = |priority| candidate("main", priority);
     let mut leader = Call::of(client, candidate(1)).await;
     let leads = leader.response().await.expect("no error");
     assert!(matches!(leads.event, Some(Event::Held(_))));
     let mut next = Call::of(client, candidate(2)).await;
     assert_eq!(next.event().await, Event::Waiting(Waiting { ahead: 1 }));
-    let again = HoldRequest {
-        session: leads.session,
-        fencing_token: leads.fencing_token,
-        ..candidate(1)
-    };
+    let again = resuming(candidate(1), leads.session, leads.fencing_token);
     let held = Call::of(client, again).await.held().await;
     assert_eq!(held.fencing_token, leads.fencing_token);
 }
 
+/// Returns a request for a job, with a lease that outlives the test.
 fn job_of(queue: &str) -> HoldRequest {
-    HoldRequest {
-        what: Some(What::Queue(queue.to_owned())),
-        ttl_ms: 300_000,
-        ..HoldRequest::default()
-    }
+    with_ttl(job(queue), 300_000)
 }
 
 pub async fn push(client: &Client, queue: &str) {
@@ -542,22 +530,13 @@ async fn a_job_whose_workers_all_disconnect_is_dead_lettered() {
     };
     for attempt in 1..=2 {
         let mut worker = Call::of(client, request.clone()).await;
-        let mut job = None;
-        while job.is_none() {
-            if let Event::Held(held) = worker.event().await {
-                job = held.job;
-            }
-        }
+        let job = worker.eventually_held().await.job;
         assert_eq!(job.expect("a job").attempt, attempt);
     }
     push(client, "jobs").await;
     let mut worker = Call::of(client, request).await;
-    loop {
-        if let Event::Held(held) = worker.event().await {
-            assert_eq!(held.job.expect("the next job").attempt, 1);
-            break;
-        }
-    }
+    let job = worker.eventually_held().await.job;
+    assert_eq!(job.expect("the next job").attempt, 1);
 }
 
 #[tokio::test]
@@ -567,21 +546,12 @@ async fn calls_that_share_a_session_claim_different_jobs() {
     push(client, "jobs").await;
     push(client, "jobs").await;
     let mut first = Call::of(client, job_of("jobs")).await;
-    let response = first.response().await.expect("no error");
-    let Some(Event::Held(held)) = response.event else {
-        panic!("no job was claimed: {response:?}");
-    };
-    let request = HoldRequest {
-        session: response.session,
-        ..job_of("jobs")
-    };
+    let (session, held) = first.held_with_session().await;
+    let request = in_session(job_of("jobs"), session);
     let mut second = Call::of(client, request.clone()).await;
     assert_ne!(second.held().await.key, held.key);
     // A resumed call gets its own job back.
-    let request = HoldRequest {
-        fencing_token: held.fencing_token,
-        ..request
-    };
+    let request = resuming(request, session, held.fencing_token);
     let mut again = Call::of(client, request).await;
     assert_eq!(again.held().await.job, held.job);
 }
@@ -607,20 +577,10 @@ async fn a_worker_that_disconnects_during_a_claim_returns_the_job() {
 async fn a_holder_receives_release_requests_and_can_proclaim_a_value() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let mut baton = BatonClient::new(client.channel());
-    let request = HoldRequest {
-        ttl_ms: 300_000,
-        ..lock("job")
-    };
+    let request = with_ttl(lock("job"), 300_000);
     let mut holder = Call::of(client, request).await;
     let fencing_token = holder.held().await.fencing_token;
-    let ask = AskToReleaseRequest {
-        of: Some(ask_to_release_request::Of::Lock("job".to_owned())),
-        reason: "a release".to_owned(),
-        fencing_token: 0,
-    };
-    let asked = baton.ask_to_release(ask).await.expect("a response");
-    assert_eq!(asked.into_inner().asked, 1);
+    assert_eq!(ask_to_release(client, "job", "a release").await.asked, 1);
     let Event::ReleaseRequested(asked) = holder.event().await else {
         panic!("expected a release request");
     };
@@ -630,6 +590,7 @@ async fn a_holder_receives_release_requests_and_can_proclaim_a_value() {
         fencing_token,
         value: "soon".to_owned(),
     };
+    let mut baton = BatonClient::new(client.channel());
     baton.proclaim(proclaim).await.expect("proclaim");
     assert_eq!(read_queue(client, "job").await.0[0].value, "soon");
     // A write to the key does not stop the disconnect from releasing it.
@@ -640,9 +601,8 @@ async fn a_holder_receives_release_requests_and_can_proclaim_a_value() {
 /// Acquires a lock, and returns the call and its session.
 async fn holder(client: &Client, name: &str) -> (Call, i64) {
     let mut call = Call::of(client, lock(name)).await;
-    let response = call.response().await.expect("no error");
-    assert!(matches!(response.event, Some(Event::Held(_))));
-    (call, response.session)
+    let (session, _) = call.held_with_session().await;
+    (call, session)
 }
 
 #[tokio::test]
@@ -667,11 +627,8 @@ async fn a_call_that_would_deadlock_is_rejected_with_the_cycle() {
             wait_ms,
             ..lock("b")
         };
-        let error = Call::of(client, request)
-            .await
-            .response()
-            .await
-            .unwrap_err();
+        let mut call = Call::of(client, request).await;
+        let error = call.response().await.unwrap_err();
         assert_eq!(error.code(), Code::Aborted);
         assert!(error.message().ends_with(&cycle), "{error}");
         until_queue_len(client, "b", 1).await;
@@ -698,26 +655,15 @@ async fn deadlock_detection_covers_candidates_with_a_priority() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let (_a, session) = holder(client, "a").await;
-    let candidate = |session| HoldRequest {
-        what: Some(What::Election("main".to_owned())),
-        priority: Some(1),
-        session,
-        ..HoldRequest::default()
-    };
+    let candidate = |session| in_session(candidate("main", 1), session);
     let mut leader = Call::of(client, candidate(0)).await;
     let response = leader.response().await.expect("no error");
     assert!(matches!(response.event, Some(Event::Held(_))));
     let mut next = Call::of(client, candidate(session)).await;
     assert_eq!(next.event().await, Event::Waiting(Waiting { ahead: 1 }));
-    let request = HoldRequest {
-        session: response.session,
-        ..lock("a")
-    };
-    let error = Call::of(client, request)
-        .await
-        .response()
-        .await
-        .unwrap_err();
+    let request = in_session(lock("a"), response.session);
+    let mut call = Call::of(client, request).await;
+    let error = call.response().await.unwrap_err();
     assert_eq!(error.code(), Code::Aborted);
 }
 
@@ -730,10 +676,7 @@ async fn exactly_one_of_two_concurrent_calls_that_deadlock_is_rejected() {
         let (a, first) = holder(one, &names[0]).await;
         let (b, second) = holder(other, &names[1]).await;
         let wait = async |client, name: &String, session, holds: Call| {
-            let request = HoldRequest {
-                session,
-                ..lock(name)
-            };
+            let request = in_session(lock(name), session);
             let mut call = Call::of(client, request).await;
             loop {
                 match call.next().await {
@@ -827,14 +770,11 @@ async fn watch_service_reports_registration_draining_and_removal() {
     let found = baton.watch_service(find).await.expect("a stream");
     let mut found = found.into_inner();
     let mut next = async || {
-        let response = tokio::time::timeout(TIMEOUT, found.message()).await;
-        let response = response.expect("timed out").expect("no error");
-        let instances = response.expect("a response").instances;
+        let instances = next_message(&mut found).await.instances;
         instances.iter().map(Instance::status).collect::<Vec<_>>()
     };
     assert_eq!(next().await, []);
-    let mut first = Call::of(client, instance(Status::Ready)).await;
-    first.held().await;
+    let first = Call::holding(client, instance(Status::Ready)).await;
     assert_eq!(next().await, [Status::Ready]);
     // Another client drains the instance, as `batonctl service drain` does.
     let drained = r#"{"Op":0,"Addr":"","Unready":{"Address":"10.0.0.7:8080","Status":"draining"}}"#;
@@ -849,12 +789,10 @@ async fn watch_service_reports_registration_draining_and_removal() {
     assert_eq!(next().await, [Status::Draining]);
     drop(first);
     assert_eq!(next().await, []);
-    let mut first = Call::of(client, instance(Status::Ready)).await;
-    first.held().await;
+    let first = Call::holding(client, instance(Status::Ready)).await;
     assert_eq!(next().await, [Status::Ready]);
     // The instance registers again to drain itself.
-    let mut second = Call::of(client, instance(Status::Draining)).await;
-    second.held().await;
+    let second = Call::holding(client, instance(Status::Draining)).await;
     assert_eq!(next().await, [Status::Draining]);
     first.lost().await;
     drop(second);
@@ -877,9 +815,7 @@ async fn follow_sends_all_text_values_under_the_prefix_on_each_change() {
     let responses = BatonClient::new(client.channel()).follow(request).await;
     let mut responses = responses.expect("a stream").into_inner();
     let mut values = async || {
-        let response = tokio::time::timeout(TIMEOUT, responses.message()).await;
-        let response = response.expect("timed out").expect("no error");
-        let values = response.expect("a response").values;
+        let values = next_message(&mut responses).await.values;
         let values = values.iter().map(|(key, value)| format!("{key}={value}"));
         values.collect::<Vec<_>>().join(" ")
     };
@@ -895,10 +831,7 @@ async fn follow_sends_all_text_values_under_the_prefix_on_each_change() {
 #[tokio::test]
 async fn a_ttl_may_be_below_a_second_but_not_below_three_heartbeats() {
     let fixture = Fixture::of(1).await;
-    let short = |ttl_ms| HoldRequest {
-        ttl_ms,
-        ..lock("job")
-    };
+    let short = |ttl_ms| with_ttl(lock("job"), ttl_ms);
     let mut baton = BatonClient::new(fixture.client().channel());
     let refused = baton.hold(short(299)).await;
     let refused = refused.expect_err("the TTL is too short");

@@ -4,18 +4,16 @@ mod manual;
 
 use std::time::Duration;
 
-use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::v1::baton_client::BatonClient;
-use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
-use baton_proto::v1::{HoldRequest, PushJobRequest, ReleaseRequest, release_request};
+use baton_proto::v1::{HoldRequest, ReleaseRequest, release_request};
 use baton_test_cluster::client::Client;
 use tokio::time::Instant;
 
 use crate::baton;
-use crate::hold::{Call, lock};
+use crate::hold::{Call, candidate, group_member, in_session, lock, push, resuming, with_ttl};
 use crate::hold_permissions::every_kind;
-use crate::support::{Fixture, until_queue_len};
+use crate::support::{Fixture, requests, until_queue_len};
 
 /// A TTL that does not run out during a test.
 const HOUR_MS: u32 = 3_600_000;
@@ -50,24 +48,15 @@ async fn release(client: &Client, name: &str, fencing_token: i64) {
 }
 
 async fn exists(client: &Client, key: bytes::Bytes) -> bool {
-    let request = RangeRequest {
-        key,
-        ..RangeRequest::default()
-    };
-    let found = client.kv().range(request).await.expect("a range");
-    found.into_inner().count > 0
+    let found = client.kv().range(requests::get(key)).await;
+    found.expect("a range").into_inner().count > 0
 }
 
 #[tokio::test]
 async fn every_kind_of_hold_survives_a_disconnect() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let push = PushJobRequest {
-        queue: "q".into(),
-        ..PushJobRequest::default()
-    };
-    let mut baton = BatonClient::new(client.channel());
-    baton.push_job(push).await.unwrap();
+    push(client, "q").await;
     let (mut keys, mut calls) = (Vec::new(), Vec::new());
     for request in every_kind("") {
         let mut call = Call::of(client, kept(request, HOUR_MS)).await;
@@ -84,10 +73,7 @@ async fn every_kind_of_hold_survives_a_disconnect() {
 async fn the_flag_keeps_holds_but_not_waiters() {
     let fixture = Fixture::with(&baton().flag("--keep-holds-on-disconnect"), 1).await;
     let client = fixture.client();
-    let request = HoldRequest {
-        ttl_ms: HOUR_MS,
-        ..lock("job")
-    };
+    let request = with_ttl(lock("job"), HOUR_MS);
     let mut holder = Call::of(client, request.clone()).await;
     let held = holder.held().await;
     let mut waiter = Call::of(client, request).await;
@@ -103,10 +89,7 @@ async fn a_kept_hold_ends_after_the_promised_time_even_if_its_session_lives_on()
     let client = fixture.client();
     let mut other = Call::of(client, kept(lock("other"), 4000)).await;
     let (session, _) = other.held_with_session().await;
-    let joined = HoldRequest {
-        session,
-        ..kept(lock("job"), 0)
-    };
+    let joined = in_session(kept(lock("job"), 0), session);
     let sent = Instant::now();
     let mut holder = Call::of(client, joined).await;
     let response = holder.response().await.unwrap();
@@ -138,12 +121,7 @@ async fn a_hold_resumed_at_another_member_outlives_the_retention_of_the_first() 
 
 #[tokio::test]
 async fn a_leader_with_a_priority_resumed_at_another_member_stays_the_leader() {
-    outlives_the_first_call(HoldRequest {
-        what: Some(What::Election("main".into())),
-        priority: Some(1),
-        ..HoldRequest::default()
-    })
-    .await;
+    outlives_the_first_call(candidate("main", 1)).await;
 }
 
 async fn outlives_the_first_call(request: HoldRequest) {
@@ -152,11 +130,7 @@ async fn outlives_the_first_call(request: HoldRequest) {
     let mut first = Call::of(here, kept(request.clone(), 5000)).await;
     let (session, held) = first.held_with_session().await;
     drop(first);
-    let resume = HoldRequest {
-        session,
-        fencing_token: held.fencing_token,
-        ..kept(request, 0)
-    };
+    let resume = resuming(kept(request, 0), session, held.fencing_token);
     let mut second = Call::of(there, resume).await;
     assert_eq!(second.held().await, held);
     // The lease is renewed three times per TTL.
@@ -170,12 +144,7 @@ async fn outlives_the_first_call(request: HoldRequest) {
 async fn a_resumed_group_member_is_not_removed_by_the_call_that_it_replaces() {
     let fixture = Fixture::of(3).await;
     let (here, there) = (&fixture.clients[0], &fixture.clients[1]);
-    let member = HoldRequest {
-        what: Some(What::Group("group".into())),
-        member: "m".into(),
-        ttl_ms: HOUR_MS,
-        ..HoldRequest::default()
-    };
+    let member = with_ttl(group_member("group", "m"), HOUR_MS);
     // The first member has not noticed that the client is gone.
     let mut first = Call::of(here, member.clone()).await;
     let (session, held) = first.held_with_session().await;

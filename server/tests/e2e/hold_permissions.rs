@@ -8,56 +8,25 @@ use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::{self, HoldRequest, HoldResponse, Instance};
 use baton_proto::{v3electionpb, v3lockpb};
 use baton_test_cluster::process::poll_again;
-use prost::Message;
 use tonic::{Code, Request, Status};
 
-use crate::baton;
-use crate::hold::{Call, lock};
-use crate::support::auth::{authenticate, call_rpc, enable_auth, with_token};
-use crate::support::{Fixture, TIMEOUT, until};
+use crate::hold::{
+    Call, candidate, group_member, job, lock, request_for, resuming, semaphore, with_ttl,
+};
+use crate::support::auth::{AuthServer, authenticate, with_token};
+use crate::support::{TIMEOUT, requests, until};
 
 /// May read and write `k/` and nothing else.
 const USER: &str = "both";
 const HOLD: &str = "/baton.v1.Baton/Hold";
 
-struct Server {
-    fixture: Fixture,
-    root: String,
-    user: String,
-}
-
-impl Server {
-    async fn start() -> Self {
-        let fixture = Fixture::with(&baton().flag("--bcrypt-cost=4"), 1).await;
-        let channel = fixture.client().channel();
-        enable_auth(&channel).await;
-        Self {
-            root: authenticate(&channel, "root").await,
-            user: authenticate(&channel, USER).await,
-            fixture,
-        }
-    }
-
-    async fn call_rpc<Q: Message + 'static, A: Message + Default + 'static>(
-        &self,
-        token: &str,
-        path: &'static str,
-        message: Q,
-    ) -> Result<A, Status> {
-        let channel = self.fixture.client().channel();
-        call_rpc(channel, path, Some(token.to_owned()), message).await
-    }
-
-    async fn as_root(&self, path: &'static str, message: impl Message + 'static) {
-        self.call_rpc(&self.root, path, message).await.expect(path)
-    }
-
+impl AuthServer {
     fn as_user<T>(&self, message: T) -> Request<T> {
         with_token(&self.user, message)
     }
 
     async fn hold(&self, request: HoldRequest) -> Call {
-        Call::of(self.fixture.client(), self.as_user(request)).await
+        Call::of(&self.client, self.as_user(request)).await
     }
 
     async fn grant_reserved_keys(&self) {
@@ -70,16 +39,6 @@ impl Server {
             }),
         };
         self.as_root("/etcdserverpb.Auth/RoleGrantPermission", grant)
-            .await;
-    }
-
-    async fn change_password(&self) {
-        let change = pb::AuthUserChangePasswordRequest {
-            name: USER.into(),
-            password: "another".into(),
-            ..Default::default()
-        };
-        self.as_root("/etcdserverpb.Auth/UserChangePassword", change)
             .await;
     }
 
@@ -97,15 +56,7 @@ impl Server {
     }
 
     async fn exists(&self, key: &[u8]) -> bool {
-        let range = pb::RangeRequest {
-            key: key.to_vec().into(),
-            ..Default::default()
-        };
-        let found = self
-            .call_rpc(&self.root, "/etcdserverpb.KV/Range", range)
-            .await;
-        let found: pb::RangeResponse = found.expect("a range");
-        found.count > 0
+        self.count(requests::get(key.to_vec())).await > 0
     }
 
     async fn until_gone(&self, key: &[u8]) {
@@ -113,44 +64,27 @@ impl Server {
     }
 }
 
-fn of(what: What) -> HoldRequest {
-    HoldRequest {
-        what: Some(what),
-        ..HoldRequest::default()
-    }
-}
-
-fn candidate(election: &str) -> HoldRequest {
-    HoldRequest {
-        priority: Some(0),
-        ..of(What::Election(election.into()))
-    }
-}
-
 /// One request for each kind of hold. Those that take a path use `<prefix><kind>`.
 pub fn every_kind(prefix: &str) -> [HoldRequest; 6] {
     [
         lock(&format!("{prefix}lock")),
-        candidate(&format!("{prefix}election")),
+        candidate(&format!("{prefix}election"), 0),
         HoldRequest {
             instance: Some(Instance {
                 address: "127.0.0.1:1".into(),
                 ..Instance::default()
             }),
-            ..of(What::Service(format!("{prefix}service")))
+            ..request_for(What::Service(format!("{prefix}service")))
         },
-        HoldRequest {
-            member: "m".into(),
-            ..of(What::Group(format!("{prefix}group")))
-        },
-        of(What::Semaphore("s".into())),
-        of(What::Queue("q".into())),
+        group_member(&format!("{prefix}group"), "m"),
+        semaphore("s"),
+        job("q"),
     ]
 }
 
 #[tokio::test]
 async fn a_release_request_leaves_the_lease_to_its_holder_and_to_no_other_user() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     let mut call = server.hold(lock("k/lock")).await;
     let (id, _) = call.held_with_session().await;
     let request = v1::AskToReleaseRequest {
@@ -160,25 +94,21 @@ async fn a_release_request_leaves_the_lease_to_its_holder_and_to_no_other_user()
     server
         .as_root("/baton.v1.Baton/AskToRelease", request)
         .await;
-    let stranger = authenticate(&server.fixture.client().channel(), "reader").await;
+    let stranger = authenticate(&server.client.channel(), "reader").await;
     for (token, code) in [
         (&stranger, Some(Code::PermissionDenied)),
         (&server.user, None),
     ] {
         let renew = pb::LeaseKeepAliveRequest { id };
-        let put = pb::PutRequest {
-            key: "k/data".into(),
-            lease: id,
-            ..Default::default()
-        };
+        let put = requests::leased_put("k/data", "", id);
         let revoke = pb::LeaseRevokeRequest { id };
         let outcomes: [Result<(), Status>; 3] = [
             server
-                .call_rpc(token, "/etcdserverpb.Lease/LeaseKeepAlive", renew)
+                .call(token, "/etcdserverpb.Lease/LeaseKeepAlive", renew)
                 .await,
-            server.call_rpc(token, "/etcdserverpb.KV/Put", put).await,
+            server.call(token, "/etcdserverpb.KV/Put", put).await,
             server
-                .call_rpc(token, "/etcdserverpb.Lease/LeaseRevoke", revoke)
+                .call(token, "/etcdserverpb.Lease/LeaseRevoke", revoke)
                 .await,
         ];
         assert_eq!(outcomes.map(|it| it.err().map(|it| it.code())), [code; 3]);
@@ -187,29 +117,21 @@ async fn a_release_request_leaves_the_lease_to_its_holder_and_to_no_other_user()
 
 #[tokio::test]
 async fn a_narrow_role_can_resume_a_hold() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     let mut first = server.hold(lock("k/lock")).await;
     let (session, held) = first.held_with_session().await;
-    let resume = HoldRequest {
-        session,
-        fencing_token: held.fencing_token,
-        ..lock("k/lock")
-    };
+    let resume = resuming(lock("k/lock"), session, held.fencing_token);
     assert_eq!(server.hold(resume).await.held().await, held);
 }
 
 #[tokio::test]
 async fn every_kind_of_hold_ends_with_its_user() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     server.grant_reserved_keys().await;
     server.push_job().await;
     let mut holds = Vec::new();
     for request in every_kind("k/") {
-        let request = HoldRequest {
-            ttl_ms: 4000,
-            ..request
-        };
-        let mut call = server.hold(request).await;
+        let mut call = server.hold(with_ttl(request, 4000)).await;
         holds.push((call.held().await.key, call));
     }
     server.delete_user().await;
@@ -221,23 +143,14 @@ async fn every_kind_of_hold_ends_with_its_user() {
 
 #[tokio::test]
 async fn a_revoked_permission_ends_the_call_but_keeps_the_promised_time() {
-    let server = Server::start().await;
-    let long = |name| HoldRequest {
-        ttl_ms: 3_600_000,
-        ..lock(name)
-    };
+    let server = AuthServer::start(&[]).await;
+    let long = |name| with_ttl(lock(name), 3_600_000);
     let mut holder = server.hold(long("k/lock")).await;
     let held = holder.held().await;
     let mut waiter = server.hold(long("k/lock")).await;
     let waiting = waiter.next().await.unwrap().unwrap();
     assert!(matches!(waiting.event, Some(Event::Waiting(_))));
-    let revoke = pb::AuthUserRevokeRoleRequest {
-        name: USER.into(),
-        role: USER.into(),
-    };
-    server
-        .as_root("/etcdserverpb.Auth/UserRevokeRole", revoke)
-        .await;
+    server.revoke_role(USER).await;
     assert!(holder.lost().await.contains("permission"));
     let error = waiter.next().await.unwrap_err();
     assert_eq!(error.code(), Code::PermissionDenied);
@@ -248,18 +161,18 @@ async fn a_revoked_permission_ends_the_call_but_keeps_the_promised_time() {
 
 #[tokio::test]
 async fn a_waiting_take_ends_with_its_user() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     server.grant_reserved_keys().await;
     let take = v1::TakeJobsRequest {
         queue: "q".into(),
         wait_ms: 3_600_000,
         ..Default::default()
     };
-    let taking = server.call_rpc::<_, ()>(&server.user, "/baton.v1.Baton/TakeJobs", take);
+    let taking = server.call::<_, ()>(&server.user, "/baton.v1.Baton/TakeJobs", take);
     let deleting = async {
         loop {
             let stats = v1::QueueStatsRequest { queue: "q".into() };
-            let stats = server.call_rpc(&server.root, "/baton.v1.Baton/QueueStats", stats);
+            let stats = server.call(&server.root, "/baton.v1.Baton/QueueStats", stats);
             let stats: v1::QueueStatsResponse = stats.await.unwrap();
             if stats.waiting > 0 {
                 break server.delete_user().await;
@@ -274,48 +187,41 @@ async fn a_waiting_take_ends_with_its_user() {
 
 #[tokio::test]
 async fn open_calls_survive_a_password_change() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     server.grant_reserved_keys().await;
-    let mut worker = server.hold(of(What::Queue("q".into()))).await;
+    let mut worker = server.hold(job("q")).await;
     let waiting = worker.response().await.unwrap();
     assert!(matches!(waiting.event, Some(Event::Waiting(_))));
     let follow = server.as_user(v1::FollowRequest {
         prefix: "k/".into(),
     });
-    let mut client = BatonClient::new(server.fixture.client().channel());
+    let mut client = BatonClient::new(server.client.channel());
     let mut values = client.follow(follow).await.unwrap().into_inner();
     values.message().await.unwrap();
 
-    server.change_password().await;
+    server.change_password(USER).await;
     server.push_job().await;
-    let put = pb::PutRequest {
-        key: "k/new".into(),
-        ..Default::default()
-    };
-    server.as_root("/etcdserverpb.KV/Put", put).await;
+    server.put("k/new").await;
     assert!(worker.held().await.job.is_some());
     while values.message().await.unwrap().unwrap().values.is_empty() {}
 }
 
 #[tokio::test]
 async fn a_candidate_needs_permission_for_the_election() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     server.grant_reserved_keys().await;
-    let mut client = BatonClient::new(server.fixture.client().channel());
-    let refused = client.hold(server.as_user(candidate("other"))).await;
+    let mut client = BatonClient::new(server.client.channel());
+    let refused = client.hold(server.as_user(candidate("other", 0))).await;
     assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
     // As the Rust library and batonctl do it.
-    let put = pb::PutRequest {
-        key: "baton.recipes/candidates/other/00000/1".into(),
-        ..Default::default()
-    };
-    let refused = server.call_rpc::<_, ()>(&server.user, "/etcdserverpb.KV/Put", put);
+    let put = requests::put("baton.recipes/candidates/other/00000/1");
+    let refused = server.call::<_, ()>(&server.user, "/etcdserverpb.KV/Put", put);
     assert_eq!(refused.await.unwrap_err().code(), Code::PermissionDenied);
 }
 
 #[tokio::test]
 async fn reserved_names_are_rejected_even_for_root() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     let root = &server.root;
     for name in ["baton.recipes", "baton.recipes/queue/q/job/01000"] {
         let mut outcomes: Vec<Result<(), Status>> = Vec::new();
@@ -325,32 +231,29 @@ async fn reserved_names_are_rejected_even_for_root() {
         };
         let paths = every_kind(&format!("{name}/")).into_iter().take(4);
         for request in paths.chain([lock(name), also]) {
-            outcomes.push(server.call_rpc(root, HOLD, request).await);
+            outcomes.push(server.call(root, HOLD, request).await);
         }
         let barrier = v1::BarrierRequest {
             barrier: name.into(),
         };
-        let close = server.call_rpc(root, "/baton.v1.Baton/CloseBarrier", barrier);
+        let close = server.call(root, "/baton.v1.Baton/CloseBarrier", barrier);
         outcomes.push(close.await);
         let release = v1::ReleaseRequest {
             of: Some(v1::release_request::Of::Lock(name.into())),
             fencing_token: 1,
         };
-        outcomes.push(
-            server
-                .call_rpc(root, "/baton.v1.Baton/Release", release)
-                .await,
-        );
+        let release = server.call(root, "/baton.v1.Baton/Release", release);
+        outcomes.push(release.await);
         let lock = v3lockpb::LockRequest {
             name: name.into(),
             lease: 0,
         };
-        outcomes.push(server.call_rpc(root, "/v3lockpb.Lock/Lock", lock).await);
+        outcomes.push(server.call(root, "/v3lockpb.Lock/Lock", lock).await);
         let campaign = v3electionpb::CampaignRequest {
             name: name.into(),
             ..Default::default()
         };
-        let campaign = server.call_rpc(root, "/v3electionpb.Election/Campaign", campaign);
+        let campaign = server.call(root, "/v3electionpb.Election/Campaign", campaign);
         outcomes.push(campaign.await);
         for (at, outcome) in outcomes.into_iter().enumerate() {
             let error = outcome.expect_err(&format!("call {at} with {name}"));
@@ -362,8 +265,8 @@ async fn reserved_names_are_rejected_even_for_root() {
 
 #[tokio::test]
 async fn the_lock_of_the_once_recipe_is_accepted() {
-    let server = Server::start().await;
+    let server = AuthServer::start(&[]).await;
     let once = lock("baton.recipes/once/work/line");
-    let first: HoldResponse = server.call_rpc(&server.root, HOLD, once).await.unwrap();
+    let first: HoldResponse = server.call(&server.root, HOLD, once).await.unwrap();
     assert!(matches!(first.event, Some(Event::Held(_))));
 }

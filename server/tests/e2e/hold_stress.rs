@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::hold::{Call, push, until_leases_are};
+use crate::hold::{Call, push, request_for, until_leases_are, with_ttl};
 use crate::support::Fixture;
 use crate::wait_queue_stress::calls;
 
@@ -19,11 +19,7 @@ const PERMITS: u32 = 3;
 
 /// Returns a request whose lease outlives the test, so that expiry cannot hide a leaked key.
 fn request(what: What) -> HoldRequest {
-    HoldRequest {
-        what: Some(what),
-        ttl_ms: 600_000,
-        ..HoldRequest::default()
-    }
+    with_ttl(request_for(what), 600_000)
 }
 
 fn any(rng: &mut StdRng) -> HoldRequest {

@@ -16,7 +16,7 @@ use tower::ServiceExt;
 
 use crate::baton;
 use crate::support::http::{Page, http1, metrics, until_metric, value};
-use crate::support::{start_single, until};
+use crate::support::{requests, start_cluster, start_member, start_single, until};
 
 /// Makes one GET over HTTP/2 with prior knowledge.
 async fn http2(member: &Member, path: &str) -> Page {
@@ -44,6 +44,15 @@ async fn http2(member: &Member, path: &str) -> Page {
     }
 }
 
+async fn status_of(member: &Member, path: &str) -> u16 {
+    http1(member, "GET", path).await.status
+}
+
+/// Returns the responses to a GET over HTTP/1.1 and over HTTP/2.
+async fn both_versions(member: &Member, path: &str) -> [Page; 2] {
+    [http1(member, "GET", path).await, http2(member, path).await]
+}
+
 async fn raise_no_space(cluster: &Cluster) {
     let activate = pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Activate.into(),
@@ -63,7 +72,7 @@ async fn health_is_true_over_http1_and_http2() {
     let cluster = start_single().await;
     let member = &cluster.members[0];
     for path in ["/health", "/health?serializable=true"] {
-        for page in [http1(member, "GET", path).await, http2(member, path).await] {
+        for page in both_versions(member, path).await {
             assert_eq!(
                 (page.status, page.body.trim_end()),
                 (200, r#"{"health":"true","reason":""}"#),
@@ -83,21 +92,16 @@ async fn health_turns_false_under_an_alarm_unless_that_is_excluded() {
         (page.status, page.body.trim_end()),
         (503, r#"{"health":"false","reason":"ALARM NOSPACE"}"#)
     );
-    assert_eq!(
-        http1(member, "GET", "/health?exclude=NOSPACE").await.status,
-        200
-    );
+    assert_eq!(status_of(member, "/health?exclude=NOSPACE").await, 200);
 }
 
 #[tokio::test]
 async fn a_member_without_quorum_is_unhealthy_but_alive() {
-    let mut cluster = Cluster::start(&baton(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&baton(), 3).await;
     cluster.members[1].kill();
     cluster.members[2].kill();
     let member = &cluster.members[0];
-    assert_eq!(http1(member, "GET", "/health").await.status, 503);
+    assert_eq!(status_of(member, "/health").await, 503);
     let client = member.client();
     let (put, readiness) = tokio::join!(client.put("k", "v"), http1(member, "GET", "/readyz"));
     put.expect_err("nothing can be committed");
@@ -108,20 +112,13 @@ async fn a_member_without_quorum_is_unhealthy_but_alive() {
     ] {
         until_metric(member, name, |value| value > 0.0).await;
     }
-    assert_eq!(http1(member, "GET", "/livez").await.status, 200);
-    assert_eq!(
-        http1(member, "GET", "/health?serializable=true")
-            .await
-            .status,
-        200
-    );
+    assert_eq!(status_of(member, "/livez").await, 200);
+    assert_eq!(status_of(member, "/health?serializable=true").await, 200);
 }
 
 #[tokio::test]
 async fn grpc_health_reports_serving_without_a_leader() {
-    let mut cluster = Cluster::start(&baton(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&baton(), 3).await;
     let leader = cluster.leader().await.expect("a leader");
     cluster.members[leader].kill();
     cluster.members[(leader + 1) % 3].kill();
@@ -162,27 +159,21 @@ async fn liveness_and_readiness_list_their_checks() {
             page.body
         );
     }
-    assert_eq!(http1(member, "GET", "/readyz/nothing").await.status, 404);
+    assert_eq!(status_of(member, "/readyz/nothing").await, 404);
 }
 
 #[tokio::test]
 async fn a_nospace_alarm_does_not_affect_readiness() {
     let cluster = start_single().await;
     raise_no_space(&cluster).await;
-    assert_eq!(
-        http1(&cluster.members[0], "GET", "/readyz").await.status,
-        200
-    );
+    assert_eq!(status_of(&cluster.members[0], "/readyz").await, 200);
 }
 
 #[tokio::test]
 async fn version_names_server_cluster_and_storage() {
     let cluster = start_single().await;
     let member = &cluster.members[0];
-    for page in [
-        http1(member, "GET", "/version").await,
-        http2(member, "/version").await,
-    ] {
+    for page in both_versions(member, "/version").await {
         assert_eq!(
             page.body.trim_end(),
             format!(
@@ -204,10 +195,7 @@ async fn metrics_count_puts_under_etcds_names() {
     member.client().put("k", "1").await.expect("put");
     member.client().put("k", "2").await.expect("put");
     until_metric(member, "etcd_mvcc_put_total", |puts| puts >= 2.0).await;
-    for page in [
-        http1(member, "GET", "/metrics").await,
-        http2(member, "/metrics").await,
-    ] {
+    for page in both_versions(member, "/metrics").await {
         for line in [
             "etcd_mvcc_put_total 2",
             "etcd_server_has_leader 1",
@@ -231,7 +219,8 @@ async fn metrics_record_operations_and_their_durations() {
     let client = member.client();
     client.put("key", "value").await.expect("put");
     client.put("key", "again").await.expect("put");
-    client.kv().range(range_of("key")).await.expect("range");
+    let get = requests::get("key");
+    client.kv().range(get).await.expect("range");
     let compact = pb::CompactionRequest {
         revision: client.revision().await.expect("revision"),
         physical: true,
@@ -276,13 +265,6 @@ async fn metrics_record_operations_and_their_durations() {
     }
 }
 
-fn range_of(key: &'static str) -> pb::RangeRequest {
-    pb::RangeRequest {
-        key: key.into(),
-        ..pb::RangeRequest::default()
-    }
-}
-
 #[tokio::test]
 async fn other_methods_return_405_and_unknown_paths_404() {
     let cluster = start_single().await;
@@ -292,7 +274,7 @@ async fn other_methods_return_405_and_unknown_paths_404() {
         assert_eq!(page.status, 405, "{path}");
         assert!(page.headers.contains("allow: get"), "{}", page.headers);
     }
-    assert_eq!(http1(member, "GET", "/nothing/here").await.status, 404);
+    assert_eq!(status_of(member, "/nothing/here").await, 404);
 }
 
 /// Returns the state hash after each Raft log entry, once the member has applied all committed entries.
@@ -310,9 +292,7 @@ async fn state_hashes(member: &Member) -> BTreeMap<u64, String> {
 
 #[tokio::test]
 async fn members_report_the_same_state_hashes_after_a_restart() {
-    let mut cluster = Cluster::start(&baton(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&baton(), 3).await;
     for number in 0..30 {
         let client = cluster.members[number % 3].client();
         client.put("k", number.to_string()).await.expect("put");
@@ -336,8 +316,7 @@ async fn members_report_the_same_state_hashes_after_a_restart() {
     let other = state_hashes(&cluster.members[0]).await;
     assert_eq!(stored["state"]["state_hash"], other[&applied]);
 
-    cluster.members[2].start().expect("start");
-    cluster.ready().await.expect("all are ready");
+    start_member(&mut cluster, 2).await;
     cluster.members[1]
         .client()
         .put("k", "last")

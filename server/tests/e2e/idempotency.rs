@@ -63,10 +63,8 @@ async fn retried_push_take_and_acknowledge_take_effect_once() {
     let push = json!({"queue": queue, "text": "welcome"});
     let pushed = CompletedCall::of(&fixture, "/v1/queue/push", push).await;
     let take = json!({"queue": queue, "most": 3, "attempts": 5});
-    let taken = CompletedCall::of(&fixture, "/v1/queue/take", take)
-        .await
-        .response;
-    let job = &taken["jobs"][0];
+    let taken = CompletedCall::of(&fixture, "/v1/queue/take", take).await;
+    let job = &taken.response["jobs"][0];
     assert_eq!(job["id"], pushed.response["id"]);
     let results = json!([{"key": "sent", "text": "yes"}]);
     let done = json!({
@@ -78,17 +76,12 @@ async fn retried_push_take_and_acknowledge_take_effect_once() {
     assert_eq!(stats, json!({}), "there is no second job");
 
     let other = json!({"queue": queue, "text": "another"});
-    let (status, refused) = post_with_id(
-        &fixture.cluster.members[1],
-        pushed.path,
-        pushed.path,
-        &other,
-    )
-    .await;
+    let member = &fixture.cluster.members[1];
+    let (status, refused) = post_with_id(member, pushed.path, pushed.path, &other).await;
     let text = refused["message"].as_str().expect("a message");
     assert!(status == 400 && text.contains("baton-request-id"), "{text}");
     // The rejected call had no effect, so it can be sent with another request ID.
-    let (status, _) = post_with_id(&fixture.cluster.members[1], pushed.path, "other", &other).await;
+    let (status, _) = post_with_id(member, pushed.path, "other", &other).await;
     assert_eq!(status, 200);
     acknowledged.again(&fixture).await;
 }
@@ -106,11 +99,9 @@ async fn retried_batch_fail_return_and_revive_calls_take_effect_once() {
     let pushed = CompletedCall::of(&fixture, "/v1/queue/push-all", push).await;
     assert_eq!(pushed.response["jobs"][65]["existed"], true);
     let take = json!({"queue": "q", "most": 3});
-    let taken = CompletedCall::of(&fixture, "/v1/queue/take", take)
-        .await
-        .response;
+    let taken = CompletedCall::of(&fixture, "/v1/queue/take", take).await;
     let of = |at: usize, more: Value| {
-        let job = &taken["jobs"][at];
+        let job = &taken.response["jobs"][at];
         let mut body =
             json!({"queue": "q", "id": job["id"], "fencing_token": job["fencing_token"]});
         body.as_object_mut()
@@ -118,12 +109,8 @@ async fn retried_batch_fail_return_and_revive_calls_take_effect_once() {
             .extend(more.as_object().expect("an object").clone());
         body
     };
-    let failed = CompletedCall::of(
-        &fixture,
-        "/v1/queue/fail",
-        of(0, json!({"reason": "no route"})),
-    )
-    .await;
+    let fail = of(0, json!({"reason": "no route"}));
+    let failed = CompletedCall::of(&fixture, "/v1/queue/fail", fail).await;
     assert!(failed.response["retry_ms"].is_string());
     CompletedCall::of(&fixture, "/v1/queue/return", of(1, json!({}))).await;
     let lost = json!({"id": "01000/gone", "fencing_token": 3});

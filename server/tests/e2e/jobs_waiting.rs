@@ -9,7 +9,7 @@ use baton_test_cluster::client::Client;
 use serde_json::json;
 
 use crate::idempotency::{post_ok, post_with_id};
-use crate::support::{Call, Fixture, until_queue_len};
+use crate::support::{Call, Fixture, start_member, until_queue_len};
 
 const WORKER_QUEUE: &str = "baton.recipes/queue/mails/line";
 /// A visibility timeout or wait that does not end during a test.
@@ -52,8 +52,7 @@ async fn push(client: &Client, text: &str) {
 
 async fn restart(fixture: &mut Fixture) {
     fixture.cluster.members[0].terminate().await.expect("stop");
-    fixture.cluster.members[0].start().expect("start");
-    fixture.cluster.ready().await.expect("wait until ready");
+    start_member(&mut fixture.cluster, 0).await;
 }
 
 #[tokio::test]

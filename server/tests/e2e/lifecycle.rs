@@ -4,55 +4,54 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Program, poll_again};
+use baton_test_cluster::process::{Cluster, Member, Program, free_port, poll_again};
 use baton_test_cluster::skip;
 use batond::storage::RealDisk;
 use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 use crate::baton;
-use crate::support::{start_single, startup_error, until_logged};
+use crate::support::{
+    requests, start_cluster, start_member, start_single, startup_error, until_logged,
+};
 
 async fn value_of(cluster: &Cluster, key: &'static str) -> Option<Bytes> {
-    let request = pb::RangeRequest {
-        key: Bytes::from_static(key.as_bytes()),
-        ..Default::default()
-    };
-    let response = cluster.members[0]
-        .client()
-        .kv()
-        .range(request)
-        .await
-        .expect("range")
-        .into_inner();
-    response.kvs.into_iter().next().map(|kv| kv.value)
+    let client = cluster.members[0].client();
+    let response = client.kv().range(requests::get(key)).await;
+    let kvs = response.expect("range").into_inner().kvs;
+    kvs.into_iter().next().map(|kv| kv.value)
+}
+
+/// Writes `k` through a new connection to `member`, and returns the revision.
+async fn write(member: &Member, value: &str) -> i64 {
+    let client = member.client();
+    client.put("k", value.to_owned()).await.expect("put")
+}
+
+async fn revision_at(member: &Member) -> i64 {
+    member.client().revision().await.expect("revision")
+}
+
+/// Returns the cluster ID and member ID in the member's status.
+async fn ids(member: &Member) -> (u64, u64) {
+    let status = member.client().status().await.expect("status");
+    let header = status.header.expect("a header");
+    (header.cluster_id, header.member_id)
 }
 
 #[tokio::test]
 async fn a_terminated_server_exits_cleanly_and_keeps_its_data() {
     let mut cluster = start_single().await;
-    let revision = cluster.members[0]
-        .client()
-        .put("k", "v")
-        .await
-        .expect("put");
+    let revision = write(&cluster.members[0], "v").await;
     let status = cluster.members[0].terminate().await.expect("stop");
     assert!(
         status.success()
             || cfg!(unix) && std::os::unix::process::ExitStatusExt::signal(&status) == Some(15)
     );
 
-    cluster.members[0].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 0).await;
     assert_eq!(value_of(&cluster, "k").await.as_deref(), Some(&b"v"[..]));
-    assert_eq!(
-        cluster.members[0]
-            .client()
-            .revision()
-            .await
-            .expect("revision"),
-        revision
-    );
+    assert_eq!(revision_at(&cluster.members[0]).await, revision);
 }
 
 #[tokio::test]
@@ -63,35 +62,17 @@ async fn a_killed_server_keeps_every_acknowledged_write() {
         client.put("k", number.to_string()).await.expect("put");
     }
     cluster.members[0].kill();
-    cluster.members[0].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 0).await;
     assert_eq!(value_of(&cluster, "k").await.as_deref(), Some(&b"49"[..]));
 }
 
 #[tokio::test]
 async fn member_and_cluster_ids_are_the_same_after_a_restart() {
     let mut cluster = start_single().await;
-    let before = cluster.members[0]
-        .client()
-        .status()
-        .await
-        .expect("status")
-        .header
-        .expect("a header");
+    let before = ids(&cluster.members[0]).await;
     cluster.members[0].kill();
-    cluster.members[0].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
-    let after = cluster.members[0]
-        .client()
-        .status()
-        .await
-        .expect("status")
-        .header
-        .expect("a header");
-    assert_eq!(
-        (before.cluster_id, before.member_id),
-        (after.cluster_id, after.member_id)
-    );
+    start_member(&mut cluster, 0).await;
+    assert_eq!(ids(&cluster.members[0]).await, before);
 }
 
 #[tokio::test]
@@ -101,13 +82,7 @@ async fn ids_are_those_etcd_computes_from_the_same_flags() {
         return;
     };
     let mut cluster = start_single().await;
-    let ours = cluster.members[0]
-        .client()
-        .status()
-        .await
-        .expect("status")
-        .header
-        .expect("a header");
+    let ours = ids(&cluster.members[0]).await;
     cluster.members[0].kill();
     let directory = tempfile::tempdir().expect("a directory");
     let mut command = Command::new(etcd.path());
@@ -136,19 +111,13 @@ async fn ids_are_those_etcd_computes_from_the_same_flags() {
             Err(_) => poll_again().await,
         }
     };
-    assert_eq!(
-        (ours.cluster_id, ours.member_id),
-        (theirs.cluster_id, theirs.member_id)
-    );
+    assert_eq!(ours, (theirs.cluster_id, theirs.member_id));
 }
 
 #[tokio::test]
 async fn a_second_server_on_the_same_directory_is_rejected() {
     let cluster = start_single().await;
-    let address = format!(
-        "http://127.0.0.1:{}",
-        baton_test_cluster::process::free_port()
-    );
+    let address = format!("http://127.0.0.1:{}", free_port());
     let flags = [
         format!("--listen-client-urls={address}"),
         format!("--advertise-client-urls={address}"),
@@ -159,11 +128,8 @@ async fn a_second_server_on_the_same_directory_is_rejected() {
         text.contains(&directory.display().to_string()),
         "the error omits the directory: {text}"
     );
-    cluster.members[0]
-        .client()
-        .put("k", "v")
-        .await
-        .expect("the first one still serves");
+    // The first server still serves.
+    write(&cluster.members[0], "v").await;
 }
 
 /// Returns the cluster ID, member ID and peer URLs that the only member reports.
@@ -183,17 +149,10 @@ async fn identity(cluster: &Cluster) -> (u64, u64, Vec<String>) {
 #[tokio::test]
 async fn bootstrap_flags_are_ignored_once_there_is_data() {
     let mut cluster = start_single().await;
-    cluster.members[0]
-        .client()
-        .put("k", "v")
-        .await
-        .expect("put");
+    write(&cluster.members[0], "v").await;
     let before = identity(&cluster).await;
     let listed = format!("--initial-cluster=m0={}", before.2[0]);
-    let elsewhere = format!(
-        "http://127.0.0.1:{}",
-        baton_test_cluster::process::free_port()
-    );
+    let elsewhere = format!("http://127.0.0.1:{}", free_port());
     for flags in [
         // The host's address has changed.
         vec![
@@ -294,27 +253,15 @@ async fn an_unknown_flag_fails_startup_and_is_named() {
 
 #[tokio::test]
 async fn a_rolling_restart_keeps_every_write() {
-    let mut cluster = Cluster::start(&baton(), 3)
-        .await
-        .expect("the cluster starts");
+    let mut cluster = start_cluster(&baton(), 3).await;
     let mut revision = 0;
     for index in 0..3 {
-        revision = cluster.members[(index + 1) % 3]
-            .client()
-            .put("k", format!("{index}"))
-            .await
-            .expect("put");
+        revision = write(&cluster.members[(index + 1) % 3], &index.to_string()).await;
         cluster.members[index].terminate().await.expect("stop");
-        cluster.members[index].start().expect("start");
-        cluster.ready().await.expect("wait until ready");
+        start_member(&mut cluster, index).await;
     }
     for member in &cluster.members {
-        assert_eq!(
-            member.client().revision().await.expect("revision"),
-            revision,
-            "{}",
-            member.name()
-        );
+        assert_eq!(revision_at(member).await, revision, "{}", member.name());
     }
 }
 
@@ -370,7 +317,7 @@ async fn peers_communicate_over_unix_sockets() {
 #[tokio::test]
 async fn slow_applies_are_logged() {
     let program = baton().flag("--warning-apply-duration=1ns");
-    let cluster = Cluster::start(&program, 1).await.expect("a server");
+    let cluster = start_cluster(&program, 1).await;
     cluster.members[0].client().put("k", "v").await.unwrap();
     until_logged(&cluster.members[0], "apply request took too long").await;
 }

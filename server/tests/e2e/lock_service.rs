@@ -3,30 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use baton_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseTimeToLiveRequest as TimeToLive, PutRequest,
-};
+use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest as TimeToLive};
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{WhyRequest, why_request};
 use baton_proto::v3lockpb as pb;
 use baton_test_cluster::client::Client;
-
 use bytes::Bytes;
 use tonic::{Code, Request};
 
 use crate::support::{
-    Call, Fixture, campaign, code_and_message, grant, lock, read_queue, revoke, token, unlock,
-    until_logged, until_overwritten, until_queue_is, until_queue_len,
+    Call, Fixture, acquire, assert_fails, campaign, code_and_message, grant, lock, read_queue,
+    requests, revoke, token, unlock, until_logged, until_overwritten, until_queue_is,
+    until_queue_len,
 };
 
 #[tokio::test]
 async fn an_uncontended_lock_is_granted_at_the_create_revision_of_its_key() {
     let fixture = Fixture::of(1).await;
     let lease = grant(fixture.client(), 600).await;
-    let response = lock(fixture.client(), "job", lease)
-        .response()
-        .await
-        .unwrap();
+    let response = acquire(fixture.client(), "job", lease).await;
     let token = token(&response);
     let response = response.into_inner();
     assert_eq!(response.key, format!("job/{lease:x}"));
@@ -78,15 +73,9 @@ async fn waiters_acquire_in_fifo_order() {
 async fn locking_again_by_the_same_lease_returns_at_once_with_the_same_token() {
     let fixture = Fixture::of(1).await;
     let lease = grant(fixture.client(), 600).await;
-    let first = lock(fixture.client(), "job", lease)
-        .response()
-        .await
-        .unwrap();
+    let first = acquire(fixture.client(), "job", lease).await;
     fixture.client().put("k", "v").await.unwrap();
-    let again = lock(fixture.client(), "job", lease)
-        .response()
-        .await
-        .unwrap();
+    let again = acquire(fixture.client(), "job", lease).await;
     assert_eq!(token(&first), token(&again));
     assert_eq!(first.into_inner().key, again.into_inner().key);
     until_queue_is(fixture.client(), "job", &[lease]).await;
@@ -112,15 +101,13 @@ async fn a_waiter_whose_lease_is_revoked_fails_at_once() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let holder = grant(client, 600).await;
-    lock(client, "job", holder).response().await.unwrap();
+    acquire(client, "job", holder).await;
     let lease = grant(client, 600).await;
     let waiting = lock(client, "job", lease);
     until_queue_len(client, "job", 2).await;
     revoke(client, lease).await;
-    assert_eq!(
-        code_and_message(waiting.response().await),
-        (Code::Unknown, "mutex: session is expired".to_owned())
-    );
+    let result = waiting.response().await;
+    assert_fails(result, Code::Unknown, "mutex: session is expired");
     until_queue_is(client, "job", &[holder]).await;
 }
 
@@ -128,18 +115,12 @@ async fn a_waiter_whose_lease_is_revoked_fails_at_once() {
 async fn errors_match_etcd() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    assert_eq!(
-        code_and_message(lock(client, "job", 4711).response().await),
-        (
-            Code::Unknown,
-            "etcdserver: requested lease not found".to_owned()
-        )
-    );
+    let result = lock(client, "job", 4711).response().await;
+    let message = "etcdserver: requested lease not found";
+    assert_fails(result, Code::Unknown, message);
     let nothing = pb::UnlockRequest::default();
-    assert_eq!(
-        code_and_message(client.lock().unlock(nothing).await),
-        (Code::Unknown, "etcdserver: key is not provided".to_owned())
-    );
+    let result = client.lock().unlock(nothing).await;
+    assert_fails(result, Code::Unknown, "etcdserver: key is not provided");
     let missing = pb::UnlockRequest {
         key: Bytes::from_static(b"job/1"),
     };
@@ -151,11 +132,11 @@ async fn an_unlock_with_a_stale_token_does_not_release_a_newer_hold() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let lease = grant(client, 600).await;
-    let first = lock(client, "job", lease).response().await.unwrap();
+    let first = acquire(client, "job", lease).await;
     let first_token = token(&first);
     let key = first.into_inner().key;
     unlock(client, &key).await;
-    let second = lock(client, "job", lease).response().await.unwrap();
+    let second = acquire(client, "job", lease).await;
     let with_token = |token: i64| {
         let mut request = Request::new(pb::UnlockRequest { key: key.clone() });
         request
@@ -176,7 +157,7 @@ async fn a_call_whose_deadline_passes_while_it_waits_leaves_no_key() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let holder = grant(client, 600).await;
-    lock(client, "job", holder).response().await.unwrap();
+    acquire(client, "job", holder).await;
     let lease = grant(client, 600).await;
     let mut request = Request::new(pb::LockRequest {
         name: Bytes::from_static(b"job"),
@@ -195,7 +176,7 @@ async fn a_call_whose_deadline_passes_while_it_waits_leaves_no_key() {
 async fn a_call_without_a_lease_gets_an_expiring_one_and_logs_a_warning() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let response = lock(client, "job", 0).response().await.unwrap();
+    let response = acquire(client, "job", 0).await;
     let (entries, _) = read_queue(client, "job").await;
     let lease = entries[0].lease;
     assert_eq!(response.get_ref().key, format!("job/{lease:x}"));
@@ -251,7 +232,7 @@ async fn no_waiter_misses_the_deletion_of_its_predecessor() {
         let lease = grant(&client, 600).await;
         let mut tokens = Vec::new();
         for _ in 0..100 {
-            let response = lock(&client, "job", lease).response().await.unwrap();
+            let response = acquire(&client, "job", lease).await;
             tokens.push(token(&response));
             unlock(&client, &response.get_ref().key).await;
         }
@@ -269,15 +250,11 @@ async fn the_leases_of_dead_waiters_expire_concurrently() {
     let client = fixture.client();
     for number in 0..24 {
         let lease = grant(client, 3).await;
-        let put = PutRequest {
-            key: format!("job/{number}").into(),
-            lease,
-            ..PutRequest::default()
-        };
+        let put = requests::leased_put(format!("job/{number}"), "", lease);
         client.kv().put(put).await.unwrap();
     }
     let lease = grant(client, 600).await;
-    lock(client, "job", lease).response().await.unwrap();
+    acquire(client, "job", lease).await;
     until_queue_is(client, "job", &[lease]).await;
 }
 
@@ -293,7 +270,7 @@ async fn keys_for_unusual_names_and_lease_ids_match_etcd() {
     ] {
         let grant = LeaseGrantRequest { id, ttl: 60 };
         client.lease().lease_grant(grant).await.unwrap();
-        let response = lock(client, name, id).response().await.unwrap();
+        let response = acquire(client, name, id).await;
         assert_eq!(response.get_ref().key, key);
         unlock(client, &response.get_ref().key).await;
     }
@@ -319,7 +296,7 @@ async fn a_key_shared_by_calls_is_deleted_when_the_last_is_cancelled() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let holder = grant(client, 600).await;
-    let held = lock(client, "job", holder).response().await.unwrap();
+    let held = acquire(client, "job", holder).await;
     let lease = grant(client, 600).await;
     let first = lock(client, "job", lease);
     until_queue_is(client, "job", &[holder, lease]).await;
@@ -331,7 +308,7 @@ async fn a_key_shared_by_calls_is_deleted_when_the_last_is_cancelled() {
     second.response().await.expect("its key is still there");
     until_queue_is(client, "job", &[lease]).await;
 
-    lock(client, "other", holder).response().await.unwrap();
+    acquire(client, "other", holder).await;
     let calls = [lock(client, "other", lease), lock(client, "other", lease)];
     until_overwritten(client, "other").await;
     for call in calls {
@@ -345,7 +322,7 @@ async fn cancelling_a_reentrant_call_does_not_release_the_lock() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let lease = grant(client, 600).await;
-    let held = lock(client, "job", lease).response().await.unwrap();
+    let held = acquire(client, "job", lease).await;
     for delay_us in (0..3000).step_by(100) {
         let again = lock(client, "job", lease);
         tokio::time::sleep(Duration::from_micros(delay_us)).await;
@@ -367,7 +344,7 @@ async fn the_call_that_closes_a_deadlock_is_rejected_with_the_cycle() {
     let fixture = Fixture::of(3).await;
     let (one, other) = (&fixture.clients[0], &fixture.clients[1]);
     let (first, second) = (grant(one, 600).await, grant(other, 600).await);
-    let p = lock(one, "p", first).response().await.expect("acquire");
+    let p = acquire(one, "p", first).await;
     let q = lock(other, "q", second).response().await;
     q.expect("acquire");
     let waits = lock(one, "q", first);

@@ -18,7 +18,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::support::{TIMEOUT, next_response, start_single};
+use crate::support::{TIMEOUT, next_response, requests, start_single};
 
 /// Asserts that the server is still running and accepts a put.
 async fn still_serves(cluster: &mut Cluster) {
@@ -251,11 +251,7 @@ async fn extreme_integers_get_a_response() {
             .lease()
             .lease_revoke(pb::LeaseRevokeRequest { id: extreme })
             .await;
-        let put = pb::PutRequest {
-            key: key.clone(),
-            lease: extreme,
-            ..Default::default()
-        };
+        let put = requests::leased_put(key.clone(), "", extreme);
         assert_eq!(
             client
                 .kv()
@@ -348,10 +344,7 @@ async fn unknown_enum_values_get_a_response() {
 
 /// Returns a put inside `depth` nested transactions.
 fn nested(depth: usize) -> pb::TxnRequest {
-    let put = pb::PutRequest {
-        key: Bytes::from_static(b"deep"),
-        ..Default::default()
-    };
+    let put = requests::put("deep");
     let mut txn = pb::TxnRequest {
         success: vec![pb::RequestOp {
             request: Some(Op::RequestPut(put)),
@@ -391,10 +384,7 @@ async fn a_transaction_with_too_many_operations_is_rejected() {
     let put = |number: usize| {
         let key = Bytes::from(number.to_string());
         pb::RequestOp {
-            request: Some(Op::RequestPut(pb::PutRequest {
-                key,
-                ..Default::default()
-            })),
+            request: Some(Op::RequestPut(requests::put(key))),
         }
     };
     let txn = pb::TxnRequest {
@@ -434,10 +424,7 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
         assert!(next_response(&mut stream).await.created);
     }
     asking.await.expect("all requests are sent");
-    let put = pb::PutRequest {
-        key: Bytes::from_static(b"watched"),
-        ..Default::default()
-    };
+    let put = requests::put("watched");
     client.kv().put(put).await.expect("put");
     let mut reached = BTreeSet::new();
     while reached.len() < WATCHERS {

@@ -9,7 +9,7 @@ use baton_test_cluster::process::{Cluster, Program, poll_again};
 use tonic::{Code, Status};
 
 use crate::baton;
-use crate::support::{TIMEOUT, id_of, log, until};
+use crate::support::{TIMEOUT, id_of, log, start_cluster, start_member, until};
 
 /// Returns a server that accepts membership changes without waiting for stable peer connections.
 fn lenient() -> Program {
@@ -17,7 +17,7 @@ fn lenient() -> Program {
 }
 
 async fn start(count: usize) -> Cluster {
-    Cluster::start(&lenient(), count).await.expect("a cluster")
+    start_cluster(&lenient(), count).await
 }
 
 async fn add(client: &Client, url: String, is_learner: bool) -> Result<u64, Status> {
@@ -29,6 +29,14 @@ async fn add(client: &Client, url: String, is_learner: bool) -> Result<u64, Stat
     let member = response.member.expect("the new member");
     assert!(response.members.contains(&member));
     Ok(member.id)
+}
+
+/// Adds a new voter through `client` and starts it.
+async fn grow(cluster: &mut Cluster, client: &Client) {
+    let at = cluster.members.len();
+    let url = cluster.another().peer_url();
+    add(client, url, false).await.expect("a new member");
+    start_member(cluster, at).await;
 }
 
 async fn remove(client: &Client, id: u64) -> Result<Vec<pb::Member>, Status> {
@@ -65,10 +73,7 @@ async fn no_write_fails_while_a_member_is_added_and_the_leader_is_removed() {
     let leader = cluster.leader().await.expect("a leader");
     let follower = cluster.members[(leader + 1) % 3].client();
     let changes = async {
-        let url = cluster.another().peer_url();
-        add(&follower, url, false).await.expect("a new member");
-        cluster.members[3].start().expect("start");
-        cluster.ready().await.expect("wait until ready");
+        grow(&mut cluster, &follower).await;
         let leaving = cluster.members[leader].client();
         let gone = id_of(&leaving).await;
         // The leader handles its own removal, and responds before it exits.
@@ -94,15 +99,10 @@ async fn a_member_that_lost_its_data_is_replaced_and_starts_with_its_original_fl
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("a write");
     let lost = id_of(&cluster.members[2].client()).await;
-    cluster.members[2].kill();
-    std::fs::remove_dir_all(cluster.members[2].data_directory())
-        .expect("delete the data directory");
+    wipe(&mut cluster, 2);
 
     cluster.members[2].start().expect("start");
-    let status = cluster.members[2].ended(TIMEOUT).await;
-    assert!(!status.expect("exit").success());
-    let advice = "run `batonctl member replace NAME`";
-    assert!(cluster.members[2].log_tail().contains(advice));
+    assert_exits_with(&mut cluster, 2, "run `batonctl member replace NAME`").await;
 
     remove(&client, lost).await.expect("remove the member");
     let url = cluster.members[2].peer_url();
@@ -117,8 +117,7 @@ async fn a_member_that_lost_its_data_is_replaced_and_starts_with_its_original_fl
     assert_eq!(again.revision().await.expect("a read"), 2);
     // The new member ID is now stored in the data directory.
     cluster.members[2].kill();
-    cluster.members[2].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 2).await;
     assert_eq!(id_of(&again).await, new);
 }
 
@@ -126,17 +125,14 @@ async fn a_member_that_lost_its_data_is_replaced_and_starts_with_its_original_fl
 async fn grown_cluster() -> Cluster {
     let mut cluster = start(1).await;
     let client = cluster.members[0].client();
-    for at in [1, 2] {
-        let url = cluster.another().peer_url();
-        add(&client, url, false).await.expect("a new member");
-        cluster.members[at].start().expect("start");
-        cluster.ready().await.expect("wait until ready");
+    for _ in 0..2 {
+        grow(&mut cluster, &client).await;
     }
     cluster
 }
 
 /// Kills a member and deletes its data directory.
-async fn wipe(cluster: &mut Cluster, at: usize) {
+fn wipe(cluster: &mut Cluster, at: usize) {
     cluster.members[at].kill();
     std::fs::remove_dir_all(cluster.members[at].data_directory())
         .expect("delete the data directory");
@@ -160,7 +156,7 @@ async fn assert_exits_with(cluster: &mut Cluster, at: usize, why: &str) {
 async fn a_founding_member_that_lost_its_data_does_not_bootstrap_again() {
     let mut cluster = grown_cluster().await;
     let lost = id_of(&cluster.members[0].client()).await;
-    wipe(&mut cluster, 0).await;
+    wipe(&mut cluster, 0);
     for _ in 0..2 {
         // The member waits only briefly for a peer to dial in. If the peers are slower, the member bootstraps a new cluster and
         // is stopped later, which another test covers.
@@ -188,8 +184,7 @@ async fn a_founding_member_that_lost_its_data_does_not_bootstrap_again() {
     remove(&client, lost).await.expect("remove the member");
     let url = cluster.members[0].peer_url();
     let new = add(&client, url, false).await.expect("add the member");
-    cluster.members[0].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 0).await;
     assert_eq!(id_of(&cluster.members[0].client()).await, new);
 }
 
@@ -198,10 +193,10 @@ async fn a_founding_member_that_lost_its_data_does_not_bootstrap_again() {
 async fn a_majority_without_data_does_not_bootstrap_while_a_member_has_data() {
     let mut cluster = start(3).await;
     let others = ["--initial-cluster-token=another".to_owned()];
-    wipe(&mut cluster, 2).await;
+    wipe(&mut cluster, 2);
     cluster.members[2].start_with(&others).expect("start");
     assert_exits_with(&mut cluster, 2, "has already served in this cluster").await;
-    wipe(&mut cluster, 1).await;
+    wipe(&mut cluster, 1);
     for member in &mut cluster.members[1..] {
         member.start_with(&others).expect("start");
     }
@@ -215,7 +210,7 @@ async fn a_majority_without_data_does_not_bootstrap_while_a_member_has_data() {
 #[tokio::test]
 async fn a_member_that_bootstrapped_again_stops_when_an_old_peer_returns() {
     let mut cluster = grown_cluster().await;
-    wipe(&mut cluster, 0).await;
+    wipe(&mut cluster, 0);
     cluster.members[1].kill();
     cluster.members[2].kill();
     cluster.members[0].start().expect("start");
@@ -228,10 +223,7 @@ async fn a_member_that_bootstrapped_again_stops_when_an_old_peer_returns() {
 async fn a_replacement_whose_flags_list_no_live_peer_joins_through_inbound_connections() {
     let mut cluster = start(2).await;
     let client = cluster.members[0].client();
-    let url = cluster.another().peer_url();
-    add(&client, url, false).await.expect("a third member");
-    cluster.members[2].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    grow(&mut cluster, &client).await;
     let client = cluster.members[2].client();
     let gone = id_of(&cluster.members[1].client()).await;
     remove(&client, gone).await.expect("the second one leaves");
@@ -241,13 +233,13 @@ async fn a_replacement_whose_flags_list_no_live_peer_joins_through_inbound_conne
         let left = cluster.members[at].ended(TIMEOUT).await;
         assert!(left.expect("stop").success());
     }
-    wipe(&mut cluster, 0).await;
+    wipe(&mut cluster, 0);
     let url = cluster.members[0].peer_url();
     let new = add(&client, url, false).await.expect("add the member");
 
     cluster.members[0].start().expect("start");
     assert_exits_with(&mut cluster, 0, "--initial-cluster-state=existing").await;
-    wipe(&mut cluster, 0).await;
+    wipe(&mut cluster, 0);
     let joins = ["--initial-cluster-state=existing".to_owned()];
     cluster.members[0].start_with(&joins).expect("start");
     let client = cluster.members[0].client();
@@ -262,9 +254,7 @@ async fn a_replacement_does_not_adopt_its_predecessors_id_from_a_stale_member_li
     let lost = id_of(&cluster.members[4].client()).await;
     // Member 3 misses the following membership changes.
     cluster.members[3].kill();
-    cluster.members[4].kill();
-    std::fs::remove_dir_all(cluster.members[4].data_directory())
-        .expect("delete the data directory");
+    wipe(&mut cluster, 4);
     remove(&client, lost).await.expect("remove the member");
     let url = cluster.members[4].peer_url();
     let new = add(&client, url, false).await.expect("add the member");
@@ -343,8 +333,7 @@ async fn a_single_member_stays_available_while_a_second_is_added() {
     add(&client, url, false).await.expect("a second member");
     let alone = client.put("k", "v").await;
     alone.expect("the second one is not needed before it starts");
-    cluster.members[1].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 1).await;
     cluster.members[1].kill();
     let read = tokio::time::timeout(Duration::from_secs(1), client.revision()).await;
     assert!(
@@ -374,8 +363,7 @@ async fn force_new_cluster_recovers_from_a_single_survivor() {
         .expect("delete the data directory");
     let url = cluster.members[1].peer_url();
     add(&client, url, false).await.expect("add the member");
-    cluster.members[1].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 1).await;
 }
 
 #[tokio::test]
@@ -388,7 +376,7 @@ async fn force_new_cluster_recovers_from_the_wal_alone() {
     cluster.ready().await.expect("wait until ready");
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("a write");
-    wipe(&mut cluster, 0).await;
+    wipe(&mut cluster, 0);
 
     cluster.members[0].start_with(&log).expect("start");
     assert_exits_with(&mut cluster, 0, "start it once with --force-new-cluster").await;

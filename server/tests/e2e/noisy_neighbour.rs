@@ -5,18 +5,18 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::request_op::Request as Op;
-use baton_proto::v1::HoldRequest;
 use baton_proto::v1::baton_client::BatonClient;
-use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
-use baton_test_cluster::process::{Cluster, Member};
+use baton_test_cluster::process::Member;
 use futures_util::future::{join_all, select_all};
 use prost::Message;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::baton;
+use crate::hold::{lock, with_ttl};
 use crate::support::auth::{authenticate, call_rpc, enable_auth, with_token};
 use crate::support::http::{http1, send};
+use crate::support::{next_message, requests, start_cluster};
 
 const TTL: Duration = Duration::from_secs(4);
 const TXN: &str = "/etcdserverpb.KV/Txn";
@@ -45,12 +45,7 @@ impl User {
 }
 
 fn put(key: String, lease: i64) -> pb::RequestOp {
-    let put = pb::PutRequest {
-        key: key.into(),
-        value: "v".into(),
-        lease,
-        ..pb::PutRequest::default()
-    };
+    let put = requests::leased_put(key, "v", lease);
     pb::RequestOp {
         request: Some(Op::RequestPut(put)),
     }
@@ -111,24 +106,14 @@ async fn acquire(member: &Member) -> impl Future<Output = ()> {
     let pb::LeaseGrantResponse { id, .. } = granted.expect("a lease");
     let attach = txn(vec![put(format!("k/lock/{id:x}"), id)]);
     user.call::<_, ()>(TXN, attach).await.expect("a key");
-    let hold = with_token(
-        &user.token,
-        HoldRequest {
-            what: Some(What::Lock(format!("k/hold-{}", member.name()))),
-            ttl_ms: u32::try_from(TTL.as_millis()).expect("it is short"),
-            ..HoldRequest::default()
-        },
-    );
+    let ttl_ms = u32::try_from(TTL.as_millis()).expect("it is short");
+    let hold = with_ttl(lock(&format!("k/hold-{}", member.name())), ttl_ms);
+    let hold = with_token(&user.token, hold);
     let hold = BatonClient::new(user.channel.clone()).hold(hold).await;
     let mut hold = hold.expect("a stream").into_inner();
     let mut event = None;
     while event.is_none() {
-        event = hold
-            .message()
-            .await
-            .expect("no error")
-            .expect("a response")
-            .event;
+        event = next_message(&mut hold).await.event;
     }
     assert!(matches!(event, Some(Event::Held(_))), "{event:?}");
     async move {
@@ -142,10 +127,7 @@ async fn acquire(member: &Member) -> impl Future<Output = ()> {
         // These calls need the state, on the threads that serve the renewals.
         let read = async {
             loop {
-                let range = pb::RangeRequest {
-                    key: "k/other".into(),
-                    ..pb::RangeRequest::default()
-                };
+                let range = requests::get("k/other");
                 let _ = user.call::<_, ()>("/etcdserverpb.KV/Range", range).await;
                 sleep(TTL / 10).await;
             }
@@ -182,7 +164,7 @@ async fn locks_survive_comparisons(members: usize, success: Vec<pb::RequestOp>) 
         .flag("--value-cache-bytes=0")
         .flag("--max-txn-ops=10000")
         .flag("--rpc-threads=1");
-    let mut cluster = Cluster::start(&program, members).await.expect("a cluster");
+    let mut cluster = start_cluster(&program, members).await;
     let leader = cluster.leader().await.expect("a leader");
     let leader = &cluster.members[leader];
     enable_auth(&leader.client().channel()).await;

@@ -3,72 +3,22 @@
 use std::fs;
 use std::path::Path;
 
-use baton_proto::etcdserverpb::watch_request::RequestUnion;
 use baton_proto::etcdserverpb::{self as pb, WatchResponse};
 use baton_proto::v3electionpb as election;
 use baton_proto::v3lockpb as lock;
-use baton_test_cluster::process::Cluster;
+use baton_test_cluster::watcher::create_request;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use prost::Message;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::baton;
-use crate::support::auth::{USERS, authenticate, call_rpc, enable_auth, with_token};
+use crate::support::auth::{AuthServer, USERS, authenticate, call_rpc, with_token};
 use crate::support::http::http1;
-use crate::support::until;
-
-/// A single member with authentication enabled.
-struct AuthServer {
-    cluster: Cluster,
-    channel: Channel,
-    root: String,
-}
+use crate::support::{next_message, requests, until};
 
 impl AuthServer {
-    async fn start(flags: &[&str]) -> Self {
-        let program = flags
-            .iter()
-            .fold(baton(), |program, flag| program.flag(*flag));
-        let program = program.flag("--bcrypt-cost=4");
-        let cluster = Cluster::start(&program, 1).await.expect("a member");
-        let channel = cluster.members[0].client().channel();
-        enable_auth(&channel).await;
-        let root = authenticate(&channel, "root").await;
-        Self {
-            cluster,
-            channel,
-            root,
-        }
-    }
-
-    /// Makes a call as root.
-    async fn root<Q: Message + 'static>(&self, path: &'static str, message: Q) {
-        let token = Some(self.root.clone());
-        let result = call_rpc::<_, ()>(self.channel.clone(), path, token, message);
-        result.await.expect("root is authorized");
-    }
-
-    async fn put(&self, key: &'static str) {
-        let put = pb::PutRequest {
-            key: key.into(),
-            ..pb::PutRequest::default()
-        };
-        self.root("/etcdserverpb.KV/Put", put).await;
-    }
-
-    /// Revokes the role that has the same name as the user.
-    async fn revoke_role(&self, name: &str) {
-        let revoke = pb::AuthUserRevokeRoleRequest {
-            name: name.into(),
-            role: name.into(),
-        };
-        self.root("/etcdserverpb.Auth/UserRevokeRole", revoke).await;
-    }
-
-    async fn as_user<T>(&self, name: &str, message: T) -> Request<T> {
-        with_token(&authenticate(&self.channel, name).await, message)
+    /// Returns a request with a new token of user `name`.
+    async fn request_as<T>(&self, name: &str, message: T) -> Request<T> {
+        with_token(&authenticate(&self.client.channel(), name).await, message)
     }
 
     async fn watch(&self, name: &str, key: &'static str) -> BoxStream<'static, WatchResponse> {
@@ -76,11 +26,8 @@ impl AuthServer {
             key: key.into(),
             ..pb::WatchCreateRequest::default()
         };
-        let request = pb::WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(create)),
-        };
-        let requests = stream::iter([request]).chain(stream::pending());
-        let request = self.as_user(name, requests).await;
+        let requests = stream::iter([create_request(create)]).chain(stream::pending());
+        let request = self.request_as(name, requests).await;
         let mut client = self.cluster.members[0].client().watch();
         let responses = client.watch(request).await.expect("a stream").into_inner();
         responses
@@ -94,38 +41,22 @@ impl AuthServer {
         name: &str,
     ) -> impl Future<Output = Result<Response<lock::LockResponse>, Status>> + use<> {
         let grant = pb::LeaseGrantRequest { ttl: 600, id: 0 };
-        let (channel, token) = (self.channel.clone(), Some(self.root.clone()));
-        let granted = call_rpc(channel, "/etcdserverpb.Lease/LeaseGrant", token, grant);
+        let granted = self.call(&self.root, "/etcdserverpb.Lease/LeaseGrant", grant);
         let granted: pb::LeaseGrantResponse = granted.await.expect("root is authorized");
         let request = lock::LockRequest {
             name: "k/job".into(),
             lease: granted.id,
         };
-        let request = self.as_user(name, request).await;
+        let request = self.request_as(name, request).await;
         let mut client = self.cluster.members[0].client().lock();
         async move { client.lock(request).await }
     }
 
     /// Waits until the lock's wait queue has `count` keys.
     async fn until_queue_len(&self, count: i64) {
-        let range = || pb::RangeRequest {
-            key: "k/job/".into(),
-            range_end: "k/job0".into(),
-            count_only: true,
-            ..pb::RangeRequest::default()
-        };
-        until(&format!("a wait queue of {count}"), async || {
-            let token = Some(self.root.clone());
-            let response = call_rpc(
-                self.channel.clone(),
-                "/etcdserverpb.KV/Range",
-                token,
-                range(),
-            );
-            let response: pb::RangeResponse = response.await.expect("range");
-            response.count == count
-        })
-        .await;
+        let range = || requests::range("k/job/", "k/job0");
+        let has_len = async || self.count(range()).await == count;
+        until(&format!("a wait queue of {count}"), has_len).await;
     }
 }
 
@@ -152,20 +83,16 @@ async fn revoking_a_permission_ends_an_idle_observer() {
         ..election::CampaignRequest::default()
     };
     fixture
-        .root("/v3electionpb.Election/Campaign", campaign)
+        .as_root("/v3electionpb.Election/Campaign", campaign)
         .await;
     let request = election::LeaderRequest {
         name: "k/office".into(),
     };
-    let request = fixture.as_user("reader", request).await;
+    let request = fixture.request_as("reader", request).await;
     let mut client = fixture.cluster.members[0].client().election();
     let stream = client.observe(request).await.expect("a stream");
     let mut leaders = stream.into_inner();
-    leaders
-        .message()
-        .await
-        .expect("no error")
-        .expect("a leader");
+    next_message(&mut leaders).await;
     fixture.revoke_role("reader").await;
     let ended = leaders.message().await.expect_err("a reason");
     assert_eq!(ended.message(), "etcdserver: permission denied");
@@ -174,24 +101,13 @@ async fn revoking_a_permission_ends_an_idle_observer() {
 #[tokio::test]
 async fn a_waiter_keeps_its_position_when_its_auth_token_is_invalidated() {
     let fixture = AuthServer::start(&[]).await;
-    let held = fixture
-        .lock("both")
-        .await
-        .await
-        .expect("a lock")
-        .into_inner();
+    let held = fixture.lock("both").await.await;
+    let key = held.expect("a lock").into_inner().key;
     let waiting = tokio::spawn(fixture.lock("both").await);
     fixture.until_queue_len(2).await;
-    let change = pb::AuthUserChangePasswordRequest {
-        name: "both".into(),
-        password: "another".into(),
-        ..pb::AuthUserChangePasswordRequest::default()
-    };
-    fixture
-        .root("/etcdserverpb.Auth/UserChangePassword", change)
-        .await;
-    let unlock = lock::UnlockRequest { key: held.key };
-    fixture.root("/v3lockpb.Lock/Unlock", unlock).await;
+    fixture.change_password("both").await;
+    let unlock = lock::UnlockRequest { key };
+    fixture.as_root("/v3lockpb.Lock/Unlock", unlock).await;
     waiting.await.unwrap().expect("acquire");
 }
 
@@ -209,17 +125,13 @@ async fn a_cancelled_waiter_is_dequeued_with_authentication_enabled() {
 #[tokio::test]
 async fn a_waiter_whose_permission_is_revoked_fails_and_is_dequeued() {
     let fixture = AuthServer::start(&[]).await;
-    let held = fixture
-        .lock("root")
-        .await
-        .await
-        .expect("a lock")
-        .into_inner();
+    let held = fixture.lock("root").await.await;
+    let key = held.expect("a lock").into_inner().key;
     let waiting = tokio::spawn(fixture.lock("both").await);
     fixture.until_queue_len(2).await;
     fixture.revoke_role("both").await;
-    let unlock = lock::UnlockRequest { key: held.key };
-    fixture.root("/v3lockpb.Lock/Unlock", unlock).await;
+    let unlock = lock::UnlockRequest { key };
+    fixture.as_root("/v3lockpb.Lock/Unlock", unlock).await;
     let refused = waiting.await.unwrap().expect_err("permission denied");
     assert_eq!(refused.message(), "etcdserver: permission denied");
     fixture.until_queue_len(0).await;
@@ -246,17 +158,17 @@ async fn passwords_and_tokens_appear_in_no_log_page_or_data_file() {
         password: password.into(),
         ..pb::AuthUserAddRequest::default()
     };
-    fixture.root("/etcdserverpb.Auth/UserAdd", add).await;
+    fixture.as_root("/etcdserverpb.Auth/UserAdd", add).await;
     let mut secrets = vec![password.to_owned(), fixture.root.clone()];
     for (name, _) in USERS {
-        secrets.push(authenticate(&fixture.channel, name).await);
+        secrets.push(authenticate(&fixture.client.channel(), name).await);
     }
     let wrong = pb::AuthenticateRequest {
         name: "ann".into(),
         password: "Wrong-Horse-8".into(),
     };
     let path = "/etcdserverpb.Auth/Authenticate";
-    call_rpc::<_, ()>(fixture.channel.clone(), path, None, wrong)
+    call_rpc::<_, ()>(fixture.client.channel(), path, None, wrong)
         .await
         .unwrap_err();
     secrets.push("Wrong-Horse-8".to_owned());

@@ -11,6 +11,7 @@ use baton_test_cluster::skip;
 use bytes::Bytes;
 
 use crate::baton;
+use crate::support::start_member;
 
 /// Reads `key` at `revision`, or all keys if `key` is `"\0"`.
 async fn read(client: &Client, key: &'static str, revision: i64) -> pb::RangeResponse {
@@ -58,8 +59,7 @@ async fn opens(name: &str) {
     )
     .expect("a data directory");
 
-    cluster.members[0].start().expect("start");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 0).await;
     let client = cluster.members[0].client();
     let now = read(&client, "\0", 0).await;
     let revision = now.header.expect("a header").revision;
@@ -85,8 +85,7 @@ async fn opens(name: &str) {
     let next = client.put("cfg/001", "later").await.expect("a write");
     assert_eq!(next, revision + 1);
     cluster.members[0].kill();
-    cluster.members[0].start().expect("restart");
-    cluster.ready().await.expect("wait until ready");
+    start_member(&mut cluster, 0).await;
     let again = read(&client, "cfg/001", 0).await;
     assert_eq!(
         (&*again.kvs[0].value, again.kvs[0].version),

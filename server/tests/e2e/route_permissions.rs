@@ -10,8 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use baton_proto::authpb::{Permission, permission};
 use baton_proto::etcdserverpb::auth_client::AuthClient;
 use baton_proto::etcdserverpb::{
-    AuthRoleAddRequest, AuthRoleGrantPermissionRequest, LeaseGrantRequest, PutRequest,
-    WatchResponse,
+    AuthRoleAddRequest, AuthRoleGrantPermissionRequest, LeaseGrantRequest, WatchResponse,
 };
 use baton_proto::{DESCRIPTORS, HTTP_PATHS, RPCS};
 use baton_test_cluster::certificates::Authority;
@@ -29,6 +28,7 @@ use tower::{ServiceExt, service_fn};
 
 use crate::baton;
 use crate::support::auth::{add_user, authenticate, call_rpc};
+use crate::support::requests;
 
 /// The callers that may use a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -341,11 +341,7 @@ impl Server {
                 ttl: 3600,
                 id: lease,
             };
-            let put = PutRequest {
-                key: holder.clone().into(),
-                lease,
-                ..PutRequest::default()
-            };
+            let put = requests::leased_put(holder.clone(), "", lease);
             let root = || self.certified.clone();
             let granted = call_rpc::<_, ()>(root(), "/etcdserverpb.Lease/LeaseGrant", None, grant);
             granted.await.expect("a lease");

@@ -6,10 +6,9 @@ use std::time::Duration;
 use baton_proto::RPCS;
 use baton_proto::etcdserverpb::auth_client::AuthClient;
 use baton_proto::etcdserverpb::request_op::Request as Operation;
-use baton_proto::etcdserverpb::watch_request::RequestUnion;
 use baton_proto::etcdserverpb::{self as pb, RequestOp};
 use baton_proto::{v1, v3electionpb, v3lockpb};
-use baton_test_cluster::process::Cluster;
+use baton_test_cluster::watcher::create_request;
 use batond::auth::{Jwt, JwtOptions};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -20,6 +19,8 @@ use tonic::{Code, Status};
 
 use crate::baton;
 use crate::support::auth::{Caller, add_user, authenticate, call_rpc, enable_auth};
+use crate::support::requests::range;
+use crate::support::{requests, start_cluster};
 
 /// The permission that a row requires. Keys are under `k/`, except for those that only root may access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +97,11 @@ fn row<Q: Message + Send + Sync + 'static>(
     }
 }
 
+/// Returns a row whose request has no field set, which is the same on the wire for every message type.
+fn empty(path: &'static str, needs: Needs) -> Row {
+    row(path, needs, |_| ())
+}
+
 /// A denied watch is reported in a response, not as a gRPC status.
 fn watch(needs: Needs, key: &'static str, range_end: &'static str) -> Row {
     let path = "/etcdserverpb.Watch/Watch";
@@ -105,9 +111,7 @@ fn watch(needs: Needs, key: &'static str, range_end: &'static str) -> Row {
             range_end: range_end.into(),
             ..pb::WatchCreateRequest::default()
         };
-        let request = pb::WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(create)),
-        };
+        let request = create_request(create);
         async move {
             let response: pb::WatchResponse = call_rpc(channel, path, token, request).await?;
             match response.cancel_reason.split_once(" desc = ") {
@@ -126,14 +130,6 @@ fn watch(needs: Needs, key: &'static str, range_end: &'static str) -> Row {
 
 fn key(number: i64) -> Bytes {
     format!("k/{number}").into()
-}
-
-fn range(key: Bytes, range_end: &'static str) -> pb::RangeRequest {
-    pb::RangeRequest {
-        key,
-        range_end: range_end.into(),
-        ..pb::RangeRequest::default()
-    }
 }
 
 fn put(key: Bytes, prev_kv: bool) -> pb::PutRequest {
@@ -174,76 +170,40 @@ fn leader(number: i64) -> Option<v3electionpb::LeaderKey> {
 fn rows() -> Vec<Row> {
     let outside = || Bytes::from_static(b"other");
     vec![
-        row("/etcdserverpb.Auth/AuthStatus", Nothing, |_| {
-            pb::AuthStatusRequest {}
-        }),
-        row("/etcdserverpb.Auth/Authenticate", Nothing, |_| {
-            pb::AuthenticateRequest::default()
-        }),
-        row("/etcdserverpb.Auth/RoleAdd", Root, |_| {
-            pb::AuthRoleAddRequest::default()
-        }),
-        row("/etcdserverpb.Auth/RoleDelete", Root, |_| {
-            pb::AuthRoleDeleteRequest::default()
-        }),
+        empty("/etcdserverpb.Auth/AuthStatus", Nothing),
+        empty("/etcdserverpb.Auth/Authenticate", Nothing),
+        empty("/etcdserverpb.Auth/RoleAdd", Root),
+        empty("/etcdserverpb.Auth/RoleDelete", Root),
         row("/etcdserverpb.Auth/RoleGet", User("reader"), |_| {
             pb::AuthRoleGetRequest {
                 role: "reader".into(),
             }
         }),
-        row("/etcdserverpb.Auth/RoleGrantPermission", Root, |_| {
-            pb::AuthRoleGrantPermissionRequest::default()
-        }),
-        row("/etcdserverpb.Auth/RoleList", Root, |_| {
-            pb::AuthRoleListRequest {}
-        }),
-        row("/etcdserverpb.Auth/RoleRevokePermission", Root, |_| {
-            pb::AuthRoleRevokePermissionRequest::default()
-        }),
+        empty("/etcdserverpb.Auth/RoleGrantPermission", Root),
+        empty("/etcdserverpb.Auth/RoleList", Root),
+        empty("/etcdserverpb.Auth/RoleRevokePermission", Root),
         row("/etcdserverpb.Auth/UserAdd", Root, |_| {
             pb::AuthUserAddRequest {
                 name: "root".into(),
                 ..pb::AuthUserAddRequest::default()
             }
         }),
-        row("/etcdserverpb.Auth/UserChangePassword", Root, |_| {
-            pb::AuthUserChangePasswordRequest::default()
-        }),
-        row("/etcdserverpb.Auth/UserDelete", Root, |_| {
-            pb::AuthUserDeleteRequest::default()
-        }),
+        empty("/etcdserverpb.Auth/UserChangePassword", Root),
+        empty("/etcdserverpb.Auth/UserDelete", Root),
         row("/etcdserverpb.Auth/UserGet", User("none"), |_| {
             pb::AuthUserGetRequest {
                 name: "none".into(),
             }
         }),
-        row("/etcdserverpb.Auth/UserGrantRole", Root, |_| {
-            pb::AuthUserGrantRoleRequest::default()
-        }),
-        row("/etcdserverpb.Auth/UserList", Root, |_| {
-            pb::AuthUserListRequest {}
-        }),
-        row("/etcdserverpb.Auth/UserRevokeRole", Root, |_| {
-            pb::AuthUserRevokeRoleRequest::default()
-        }),
-        row("/etcdserverpb.Cluster/MemberAdd", Root, |_| {
-            pb::MemberAddRequest::default()
-        }),
-        row("/etcdserverpb.Cluster/MemberList", Identity, |_| {
-            pb::MemberListRequest::default()
-        }),
-        row("/etcdserverpb.Cluster/MemberPromote", Root, |_| {
-            pb::MemberPromoteRequest::default()
-        }),
-        row("/etcdserverpb.Cluster/MemberRemove", Root, |_| {
-            pb::MemberRemoveRequest::default()
-        }),
-        row("/etcdserverpb.Cluster/MemberUpdate", Root, |_| {
-            pb::MemberUpdateRequest::default()
-        }),
-        row("/etcdserverpb.KV/Compact", Root, |_| {
-            pb::CompactionRequest::default()
-        }),
+        empty("/etcdserverpb.Auth/UserGrantRole", Root),
+        empty("/etcdserverpb.Auth/UserList", Root),
+        empty("/etcdserverpb.Auth/UserRevokeRole", Root),
+        empty("/etcdserverpb.Cluster/MemberAdd", Root),
+        empty("/etcdserverpb.Cluster/MemberList", Identity),
+        empty("/etcdserverpb.Cluster/MemberPromote", Root),
+        empty("/etcdserverpb.Cluster/MemberRemove", Root),
+        empty("/etcdserverpb.Cluster/MemberUpdate", Root),
+        empty("/etcdserverpb.KV/Compact", Root),
         row("/etcdserverpb.KV/DeleteRange", Write, |n| {
             delete(key(n), false)
         }),
@@ -257,13 +217,13 @@ fn rows() -> Vec<Row> {
         row("/etcdserverpb.KV/Put", ReadAndWrite, |n| put(key(n), true)),
         row("/etcdserverpb.KV/Put", Root, move |_| put(outside(), false)),
         row("/etcdserverpb.KV/Range", Read, |n| range(key(n), "")),
-        row("/etcdserverpb.KV/Range", Read, |_| range("k/".into(), "k0")),
-        row("/etcdserverpb.KV/Range", Root, |_| range("k/".into(), "k1")),
-        row("/etcdserverpb.KV/Range", Root, |_| range("k/".into(), "\0")),
+        row("/etcdserverpb.KV/Range", Read, |_| range("k/", "k0")),
+        row("/etcdserverpb.KV/Range", Root, |_| range("k/", "k1")),
+        row("/etcdserverpb.KV/Range", Root, |_| range("k/", "\0")),
         row("/etcdserverpb.KV/Range", Root, |_| pb::RangeRequest {
             serializable: true,
             count_only: true,
-            ..range("\0".into(), "\0")
+            ..range("\0", "\0")
         }),
         row("/etcdserverpb.KV/RangeStream", Read, |n| range(key(n), "")),
         row("/etcdserverpb.KV/RangeStream", Root, move |_| {
@@ -291,9 +251,7 @@ fn rows() -> Vec<Row> {
         row("/etcdserverpb.Lease/LeaseKeepAlive", Write, |id| {
             pb::LeaseKeepAliveRequest { id }
         }),
-        row("/etcdserverpb.Lease/LeaseLeases", Read, |_| {
-            pb::LeaseLeasesRequest {}
-        }),
+        empty("/etcdserverpb.Lease/LeaseLeases", Read),
         row("/etcdserverpb.Lease/LeaseRevoke", Write, |id| {
             pb::LeaseRevokeRequest { id }
         }),
@@ -304,36 +262,20 @@ fn rows() -> Vec<Row> {
         row("/etcdserverpb.Lease/LeaseTimeToLive", Read, |id| {
             pb::LeaseTimeToLiveRequest { id, keys: true }
         }),
-        row("/etcdserverpb.Maintenance/Alarm", Identity, |_| {
-            pb::AlarmRequest::default()
-        }),
+        empty("/etcdserverpb.Maintenance/Alarm", Identity),
         row("/etcdserverpb.Maintenance/Alarm", Root, |_| {
             pb::AlarmRequest {
                 action: pb::alarm_request::AlarmAction::Deactivate.into(),
                 ..pb::AlarmRequest::default()
             }
         }),
-        row("/etcdserverpb.Maintenance/Defragment", Root, |_| {
-            pb::DefragmentRequest {}
-        }),
-        row("/etcdserverpb.Maintenance/Downgrade", Root, |_| {
-            pb::DowngradeRequest::default()
-        }),
-        row("/etcdserverpb.Maintenance/Hash", Root, |_| {
-            pb::HashRequest {}
-        }),
-        row("/etcdserverpb.Maintenance/HashKV", Root, |_| {
-            pb::HashKvRequest::default()
-        }),
-        row("/etcdserverpb.Maintenance/MoveLeader", Root, |_| {
-            pb::MoveLeaderRequest::default()
-        }),
-        row("/etcdserverpb.Maintenance/Snapshot", Root, |_| {
-            pb::SnapshotRequest {}
-        }),
-        row("/etcdserverpb.Maintenance/Status", Identity, |_| {
-            pb::StatusRequest {}
-        }),
+        empty("/etcdserverpb.Maintenance/Defragment", Root),
+        empty("/etcdserverpb.Maintenance/Downgrade", Root),
+        empty("/etcdserverpb.Maintenance/Hash", Root),
+        empty("/etcdserverpb.Maintenance/HashKV", Root),
+        empty("/etcdserverpb.Maintenance/MoveLeader", Root),
+        empty("/etcdserverpb.Maintenance/Snapshot", Root),
+        empty("/etcdserverpb.Maintenance/Status", Identity),
         watch(Read, "k/1", ""),
         watch(Read, "k/", "k0"),
         watch(Root, "other", ""),
@@ -364,9 +306,7 @@ fn rows() -> Vec<Row> {
             lock: "k/lock".into(),
             after: 0,
         }),
-        row("/baton.v1.Baton/KeepHistory", Root, |_| {
-            v1::KeepHistoryRequest::default()
-        }),
+        empty("/baton.v1.Baton/KeepHistory", Root),
         row("/baton.v1.Baton/Hold", ReadAndWrite, |n| v1::HoldRequest {
             what: Some(v1::hold_request::What::Lock(format!("k/hold/{n}"))),
             ..v1::HoldRequest::default()
@@ -456,12 +396,8 @@ fn rows() -> Vec<Row> {
                 lock: "lock".into(),
             }
         }),
-        row("/baton.v1.Baton/ListGuards", Root, |_| {
-            v1::ListGuardsRequest {}
-        }),
-        row("/baton.v1.Baton/RemoveGuard", Root, |_| {
-            v1::RemoveGuardRequest::default()
-        }),
+        empty("/baton.v1.Baton/ListGuards", Root),
+        empty("/baton.v1.Baton/RemoveGuard", Root),
         row("/baton.v1.Baton/PushJobs", Root, |_| v1::PushJobsRequest {
             queue: "q".to_owned(),
             jobs: vec![v1::NewJob::default()],
@@ -541,10 +477,7 @@ async fn lease(channel: &Channel, root: &Option<String>, number: i64) {
     call_rpc("/etcdserverpb.Lease/LeaseGrant", grant)
         .await
         .expect("a lease");
-    let put = pb::PutRequest {
-        lease: number,
-        ..put(key(number), false)
-    };
+    let put = requests::leased_put(key(number), "", number);
     let put = self::call_rpc::<_, ()>(channel.clone(), "/etcdserverpb.KV/Put", root.clone(), put);
     put.await.expect("a key");
 }
@@ -583,15 +516,11 @@ async fn check_rows(
 #[tokio::test]
 async fn every_rpc_enforces_its_permission() {
     let program = baton().flag("--bcrypt-cost=4");
-    let cluster = Cluster::start(&program, 1).await.expect("a member");
+    let cluster = start_cluster(&program, 1).await;
     let channel = cluster.members[0].client().channel();
     let rows = rows();
-    let enable = row("/etcdserverpb.Auth/AuthEnable", Root, |_| {
-        pb::AuthEnableRequest {}
-    });
-    let disable = row("/etcdserverpb.Auth/AuthDisable", Root, |_| {
-        pb::AuthDisableRequest {}
-    });
+    let enable = empty("/etcdserverpb.Auth/AuthEnable", Root);
+    let disable = empty("/etcdserverpb.Auth/AuthDisable", Root);
     let covered = rows.iter().chain([&enable, &disable]).map(|row| row.path);
     let covered: BTreeSet<_> = covered.collect();
     assert!(
@@ -602,14 +531,8 @@ async fn every_rpc_enforces_its_permission() {
     let callers = enable_auth(&channel).await;
     check_rows(&channel, &rows, &callers, 1_000, expected_error).await;
     // Root calls last, and disables authentication.
-    check_rows(
-        &channel,
-        &[enable, disable],
-        &callers,
-        10_000,
-        expected_error,
-    )
-    .await;
+    let toggles = [enable, disable];
+    check_rows(&channel, &toggles, &callers, 10_000, expected_error).await;
     check_rows(&channel, &rows, &callers, 20_000, |_, _| None).await;
 }
 
@@ -622,7 +545,7 @@ async fn every_protected_rpc_rejects_an_expired_token() {
     let program = baton().flag("--bcrypt-cost=4").flag(format!(
         "--auth-token=jwt,sign-method=HS256,priv-key={secret}"
     ));
-    let cluster = Cluster::start(&program, 1).await.expect("a member");
+    let cluster = start_cluster(&program, 1).await;
     let channel = cluster.members[0].client().channel();
     let mut auth = AuthClient::new(channel.clone());
     add_user(&mut auth, "root", Some("root")).await;
@@ -650,7 +573,7 @@ async fn every_protected_rpc_rejects_an_expired_token() {
 #[tokio::test]
 async fn non_canonical_rpc_paths_are_not_routed() {
     let program = baton().flag("--bcrypt-cost=4");
-    let cluster = Cluster::start(&program, 1).await.expect("a member");
+    let cluster = start_cluster(&program, 1).await;
     let channel = cluster.members[0].client().channel();
     enable_auth(&channel).await;
     for (path, code) in [

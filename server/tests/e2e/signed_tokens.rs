@@ -1,21 +1,18 @@
 //! JWT authentication tokens (`--auth-token=jwt,…`).
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Member};
-use bytes::Bytes;
+use baton_test_cluster::process::Member;
 use pb::auth_client::AuthClient;
 use tonic::Status;
 
 use crate::baton;
 use crate::support::auth::{add_user, authenticate, with_token};
+use crate::support::{requests, start_cluster};
 
 const KEY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/auth/testdata/rsa.pem");
 
 async fn put(member: &Member, token: &str) -> Result<(), Status> {
-    let request = pb::PutRequest {
-        key: Bytes::from_static(b"k"),
-        ..pb::PutRequest::default()
-    };
+    let request = requests::put("k");
     let put = member.client().kv().put(with_token(token, request)).await;
     put.map(|_| ())
 }
@@ -25,7 +22,7 @@ async fn a_jwt_is_valid_at_all_members_until_the_auth_revision_changes() {
     let program = baton()
         .flag("--bcrypt-cost=4")
         .flag(format!("--auth-token=jwt,sign-method=RS256,priv-key={KEY}"));
-    let cluster = Cluster::start(&program, 3).await.expect("a cluster");
+    let cluster = start_cluster(&program, 3).await;
     let [first, second, third] = &cluster.members[..] else {
         panic!("a cluster of three")
     };

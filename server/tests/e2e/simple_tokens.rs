@@ -1,16 +1,16 @@
 //! Simple authentication tokens, which the members store (`--auth-token=simple`).
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::Cluster;
 
 use crate::baton;
 use crate::support::auth::{authenticate, call_rpc, enable_auth};
+use crate::support::{requests, start_cluster};
 
 /// A client may authenticate at one member and fail over to another that has not applied the token yet.
 #[tokio::test]
 async fn a_new_token_is_immediately_valid_at_all_members() {
     let program = baton().flag("--bcrypt-cost=4");
-    let cluster = Cluster::start(&program, 3).await.expect("a cluster");
+    let cluster = start_cluster(&program, 3).await;
     let members = cluster.members.iter();
     let channels: Vec<_> = members.map(|member| member.client().channel()).collect();
     enable_auth(&channels[0]).await;
@@ -36,7 +36,7 @@ async fn a_new_token_is_immediately_valid_at_all_members() {
 #[tokio::test]
 async fn unrelated_auth_changes_do_not_fail_concurrent_writes() {
     let program = baton().flag("--bcrypt-cost=4");
-    let cluster = Cluster::start(&program, 3).await.expect("a cluster");
+    let cluster = start_cluster(&program, 3).await;
     let members = cluster.members.iter();
     let channels: Vec<_> = members.map(|member| member.client().channel()).collect();
     enable_auth(&channels[0]).await;
@@ -56,10 +56,7 @@ async fn unrelated_auth_changes_do_not_fail_concurrent_writes() {
     let writes = channels.iter().map(|channel| async {
         let token = authenticate(channel, "both").await;
         loop {
-            let put = pb::PutRequest {
-                key: "k/a".into(),
-                ..pb::PutRequest::default()
-            };
+            let put = requests::put("k/a");
             let path = "/etcdserverpb.KV/Put";
             let result =
                 call_rpc::<_, pb::PutResponse>(channel.clone(), path, Some(token.clone()), put);

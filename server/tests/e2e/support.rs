@@ -2,6 +2,7 @@
 
 pub mod auth;
 pub mod http;
+pub mod requests;
 
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
@@ -18,7 +19,7 @@ use baton_test_cluster::watcher::{Stream, create_request};
 use bytes::Bytes;
 use pb::range_request::{SortOrder, SortTarget};
 use tokio::task::JoinHandle;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Response, Status, Streaming};
 
 use crate::baton;
 
@@ -53,9 +54,19 @@ pub async fn until_logged(member: &Member, text: &str) {
 
 /// Starts a single-member cluster with default flags.
 pub async fn start_single() -> Cluster {
-    Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts")
+    start_cluster(&baton(), 1).await
+}
+
+/// Starts a cluster and waits until all members serve.
+pub async fn start_cluster(program: &Program, members: usize) -> Cluster {
+    let started = Cluster::start(program, members).await;
+    started.expect("the cluster starts")
+}
+
+/// Starts a stopped member and waits until all running members serve.
+pub async fn start_member(cluster: &mut Cluster, at: usize) {
+    cluster.members[at].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
 }
 
 /// Runs a server that must fail to start, and returns its output.
@@ -86,11 +97,16 @@ pub async fn id_of(client: &Client) -> u64 {
     status.header.expect("a header").member_id
 }
 
+/// Returns the next message on a response stream.
+pub async fn next_message<T>(stream: &mut Streaming<T>) -> T {
+    let message = tokio::time::timeout(TIMEOUT, stream.message()).await;
+    let message = message.expect("timed out waiting for a response");
+    message.expect("no error").expect("an open stream")
+}
+
 /// Returns the next response on a watch stream.
 pub async fn next_response(stream: &mut Stream) -> pb::WatchResponse {
-    let response = tokio::time::timeout(TIMEOUT, stream.responses.message()).await;
-    let response = response.expect("timed out waiting for a watch response");
-    response.expect("no error").expect("an open stream")
+    next_message(&mut stream.responses).await
 }
 
 /// An RPC in flight. Dropping it cancels the RPC.
@@ -136,9 +152,7 @@ impl Fixture {
     }
 
     pub async fn with(program: &Program, members: usize) -> Self {
-        let cluster = Cluster::start(program, members)
-            .await
-            .expect("the cluster starts");
+        let cluster = start_cluster(program, members).await;
         let clients = cluster.members.iter().map(|m| m.client()).collect();
         Self { cluster, clients }
     }
@@ -176,6 +190,11 @@ pub fn lock(client: &Client, name: &str, lease: i64) -> Call<lock::LockResponse>
     Call::start(async move { client.lock(lock::LockRequest { name, lease }).await })
 }
 
+/// Calls `Lock` and waits for the grant.
+pub async fn acquire(client: &Client, name: &str, lease: i64) -> Response<lock::LockResponse> {
+    lock(client, name, lease).response().await.expect("acquire")
+}
+
 pub async fn unlock(client: &Client, key: &Bytes) -> i64 {
     let request = lock::UnlockRequest { key: key.clone() };
     let unlocked = client.lock().unlock(request).await.expect("unlocked");
@@ -210,6 +229,12 @@ pub fn code_and_message<T>(response: Result<Response<T>, Status>) -> (Code, Stri
         Ok(_) => (Code::Ok, String::new()),
         Err(status) => (status.code(), status.message().to_owned()),
     }
+}
+
+/// Asserts that an RPC failed with this status.
+#[track_caller]
+pub fn assert_fails<T>(response: Result<Response<T>, Status>, code: Code, message: &str) {
+    assert_eq!(code_and_message(response), (code, message.to_owned()));
 }
 
 fn prefix_of(name: &str) -> (Bytes, Bytes) {

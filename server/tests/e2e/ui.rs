@@ -3,14 +3,14 @@
 use baton_proto::v1::HoldRequest;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
-use baton_test_cluster::process::{Cluster, Member};
+use baton_test_cluster::process::Member;
 use serde_json::json;
 
 use crate::baton;
 use crate::browser::Browser;
 use crate::support::auth::enable_auth_over_http;
 use crate::support::http::{base64, post};
-use crate::support::start_single;
+use crate::support::{start_cluster, start_single};
 
 /// A lock name that runs a script if the UI fails to escape it.
 const NAME: &str = "<img src=x onerror=alert(1)>";
@@ -102,9 +102,7 @@ async fn a_user_can_sign_in_to_the_ui() {
     let Some(mut browser) = Browser::start().await else {
         return;
     };
-    let cluster = Cluster::start(&baton().flag("--bcrypt-cost=4"), 1)
-        .await
-        .expect("start");
+    let cluster = start_cluster(&baton().flag("--bcrypt-cost=4"), 1).await;
     let member = &cluster.members[0];
     enable_auth_over_http(member).await;
     browser.open(&format!("{}/ui/", member.url())).await;

@@ -11,12 +11,12 @@ use std::time::Duration;
 use baton_client::{Client, Credentials, Error, Get, Options, Put};
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
-use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use baton_test_cluster::process::{Member, Program, poll_again};
 use batond::base::feature_level::LEVEL;
 
 use crate::baton;
-use crate::support::TIMEOUT;
 use crate::support::auth::enable_auth;
+use crate::support::{TIMEOUT, start_cluster};
 
 const WORKERS: usize = 8;
 
@@ -113,7 +113,7 @@ async fn upgrade_under_load(has_users: bool) {
     let previous = std::env::var_os("BATON_BEFORE").map_or(current.clone(), Into::into);
     symlink(&previous, &link).expect("a link");
     let program = Program::new(&link).flag("--bcrypt-cost=4");
-    let mut cluster = Cluster::start(&program, 3).await.expect("a cluster");
+    let mut cluster = start_cluster(&program, 3).await;
     if has_users {
         enable_auth(&cluster.members[0].client().channel()).await;
     }

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 
 use crate::baton;
 use crate::support::http::{Page, base64, http1, send};
+use crate::support::start_cluster;
 use rows::{Sent, rows};
 
 #[path = "../../src/api/v2/rows.rs"]
@@ -297,7 +298,7 @@ async fn etcdctl_works_with_the_v2_api() {
         skip("etcdctl is not installed");
         return;
     };
-    let cluster = Cluster::start(&with_v2(baton()), 1).await.expect("start");
+    let cluster = start_cluster(&with_v2(baton()), 1).await;
     let run = |command: &str| {
         let output = Command::new(&etcdctl)
             .env("ETCDCTL_API", "2")
@@ -351,9 +352,7 @@ async fn etcdctl_works_with_the_v2_api() {
 /// Every member serves the writes accepted by any member, also after a restart.
 #[tokio::test]
 async fn v2_keys_are_replicated_and_survive_a_restart() {
-    let mut cluster = Cluster::start(&with_v2(baton()), 3)
-        .await
-        .expect("a cluster");
+    let mut cluster = start_cluster(&with_v2(baton()), 3).await;
     let put = |key: &str| Sent {
         method: "PUT",
         target: format!("/v2/keys/{key}"),

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use tonic::{Code, Response};
 
 use crate::support::{
-    Call, Fixture, campaign, code_and_message, grant, lock, queued_leases, renew, token, unlock,
-    until_queue_is, until_queue_len,
+    Call, Fixture, acquire, campaign, code_and_message, grant, lock, queued_leases, renew,
+    start_member, token, unlock, until_queue_is, until_queue_len,
 };
 
 /// Enqueues a waiter through each of `members` in order. The first one holds the lock.
@@ -86,16 +86,12 @@ async fn waiters_fail_over_and_keep_their_positions_when_the_leader_is_killed() 
 async fn a_stopping_member_fails_its_waiters_as_unavailable_and_keeps_their_keys() {
     let mut fixture = Fixture::of(3).await;
     let holder = grant(&fixture.clients[0], 600).await;
-    let held = hold(lock(&fixture.clients[0], "job", holder)).await;
+    let held = acquire(&fixture.clients[0], "job", holder).await;
     let lease = grant(&fixture.clients[1], 600).await;
     let waiting = lock(&fixture.clients[1], "job", lease);
     until_queue_is(&fixture.clients[1], "job", &[holder, lease]).await;
-    let candidate = campaign(
-        &fixture.clients[1],
-        "job",
-        grant(&fixture.clients[1], 600).await,
-        "v",
-    );
+    let other = grant(&fixture.clients[1], 600).await;
+    let candidate = campaign(&fixture.clients[1], "job", other, "v");
     until_queue_len(&fixture.clients[1], "job", 3).await;
     fixture.cluster.members[1].terminate().await.unwrap();
     let stopped = (Code::Unavailable, "etcdserver: server stopped".to_owned());
@@ -115,14 +111,13 @@ async fn wait_queues_survive_a_restart() {
     let mut fixture = Fixture::of(1).await;
     let client = fixture.client().clone();
     let holder = grant(&client, 600).await;
-    let held = hold(lock(&client, "job", holder)).await;
+    let held = acquire(&client, "job", holder).await;
     let lease = grant(&client, 600).await;
     let waiting = lock(&client, "job", lease);
     until_queue_is(&client, "job", &[holder, lease]).await;
     fixture.cluster.members[0].kill();
     assert_ne!(code_and_message(waiting.response().await).0, Code::Ok);
-    fixture.cluster.members[0].start().unwrap();
-    fixture.cluster.ready().await.unwrap();
+    start_member(&mut fixture.cluster, 0).await;
     assert_eq!(queued_leases(&client, "job").await, [holder, lease]);
     let again = lock(&client, "job", lease);
     unlock(&client, &held.get_ref().key).await;
@@ -139,7 +134,7 @@ async fn lock_rpcs_and_etcdctl_share_one_wait_queue() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let first = grant(client, 600).await;
-    let held = hold(lock(client, "job", first)).await;
+    let held = acquire(client, "job", first).await;
     let mut child = Command::new(etcdctl)
         .env("ETCDCTL_API", "3")
         .arg(format!(
@@ -183,7 +178,7 @@ async fn handoff_delays(members: usize) -> Vec<Duration> {
             );
             let name = format!("job-{number}");
             let dying = grant(mine, 2).await;
-            hold(lock(mine, &name, dying)).await;
+            acquire(mine, &name, dying).await;
             let next = grant(other, 600).await;
             let waiting = lock(other, &name, next);
             until_queue_is(other, &name, &[dying, next]).await;

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use crate::baton;
 use crate::support::http::metrics;
 use crate::support::{
-    Call, Fixture, TIMEOUT, campaign, grant, lock, queued_lease_set, queued_leases, unlock, until,
-    until_queue_is, until_queue_len,
+    Call, Fixture, TIMEOUT, acquire, campaign, grant, lock, queued_lease_set, queued_leases,
+    unlock, until, until_queue_is, until_queue_len,
 };
 
 /// Number of connections that the calls share.
@@ -39,7 +39,7 @@ async fn a_lock_works_after_ten_thousand_waiters_are_cancelled_together() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let holder = grant(client, 600).await;
-    let held = lock(client, "job", holder).response().await.unwrap();
+    let held = acquire(client, "job", holder).await;
     let leases = grants(client, count).await;
     let started = Instant::now();
     let connections: Vec<Client> = (0..CONNECTIONS)
@@ -110,11 +110,8 @@ impl Hold {
 
 /// Returns the number of lock and leadership grants that the member has sent.
 async fn delivered(member: &Member) -> usize {
-    sum(
-        member,
-        &["baton_lock_granted_total ", "baton_election_granted_total "],
-    )
-    .await
+    let names = ["baton_lock_granted_total ", "baton_election_granted_total "];
+    sum(member, &names).await
 }
 
 /// Returns the number of applied proposals.
@@ -189,7 +186,7 @@ async fn cleanup_of_many_cancelled_waiters_works_with_a_small_request_limit() {
     let fixture = Fixture::with(&program, 1).await;
     let client = fixture.client();
     let holder = grant(client, 600).await;
-    lock(client, "job", holder).response().await.unwrap();
+    acquire(client, "job", holder).await;
     let leases = grants(client, count).await;
     let waiting: Vec<_> = leases.iter().map(|l| lock(client, "job", *l)).collect();
     until_queue_len(client, "job", count + 1).await;

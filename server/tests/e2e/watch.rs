@@ -1,10 +1,15 @@
 //! Watch streams: compaction, progress notifications and fragmentation.
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::mvccpb::Event;
 use baton_test_cluster::watcher::{Stream, create_request};
 use bytes::Bytes;
 
-use crate::support::{next_response, start_single};
+use crate::support::{next_response, requests, start_single};
+
+fn revision_of(event: &Event) -> i64 {
+    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+}
 
 /// etcd lost this event until 3.5.17 (its issue 18089).
 #[tokio::test]
@@ -14,16 +19,8 @@ async fn a_delete_at_the_compacted_revision_is_still_delivered() {
     for value in ["1", "2", "3"] {
         client.put("k", value).await.expect("put");
     }
-    let delete = pb::DeleteRangeRequest {
-        key: Bytes::from_static(b"k"),
-        ..Default::default()
-    };
-    let deleted = client
-        .kv()
-        .delete_range(delete)
-        .await
-        .expect("delete")
-        .into_inner();
+    let deleted = client.kv().delete_range(requests::delete("k")).await;
+    let deleted = deleted.expect("delete").into_inner();
     let deleted_at = deleted.header.expect("a header").revision;
     client.put("k", "4").await.expect("put");
     let compact = pb::CompactionRequest {
@@ -38,14 +35,8 @@ async fn a_delete_at_the_compacted_revision_is_still_delivered() {
     assert!(next_response(&mut stream).await.created);
     let mut seen = Vec::new();
     while seen.len() < 2 {
-        seen.extend(next_response(&mut stream).await.events.iter().map(|event| {
-            let revision = event
-                .kv
-                .as_ref()
-                .map(|kv| kv.mod_revision)
-                .unwrap_or_default();
-            (event.r#type(), revision)
-        }));
+        let events = next_response(&mut stream).await.events;
+        seen.extend(events.iter().map(|it| (it.r#type(), revision_of(it))));
     }
     use baton_proto::mvccpb::event::EventType;
     assert_eq!(
@@ -80,11 +71,7 @@ async fn a_progress_response_follows_the_events_that_it_covers() {
             .expect("the stream takes requests");
         let response = next_response(&mut stream).await;
         if let Some(event) = response.events.last() {
-            delivered = event
-                .kv
-                .as_ref()
-                .map(|kv| kv.mod_revision)
-                .unwrap_or_default();
+            delivered = revision_of(event);
         } else if !response.created {
             let progress = response.header.expect("a header").revision;
             assert_eq!(response.watch_id, -1);
@@ -123,19 +110,10 @@ async fn a_response_too_large_for_clients_is_sent_in_fragments_if_asked_for() {
     let mut revisions = Vec::new();
     while revisions.len() < 8 {
         let response = next_response(&mut stream).await;
-        let size: usize = response
-            .events
-            .iter()
-            .filter_map(|event| event.kv.as_ref())
-            .map(|kv| kv.value.len())
-            .sum();
+        let kvs = response.events.iter().filter_map(|event| event.kv.as_ref());
+        let size: usize = kvs.clone().map(|kv| kv.value.len()).sum();
         assert!(size < 2_097_152, "a part of {size} bytes");
-        revisions.extend(
-            response
-                .events
-                .iter()
-                .filter_map(|event| Some(event.kv.as_ref()?.mod_revision)),
-        );
+        revisions.extend(kvs.map(|kv| kv.mod_revision));
     }
     assert_eq!(revisions, (2..10).collect::<Vec<i64>>());
 }

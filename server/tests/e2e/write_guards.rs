@@ -8,13 +8,10 @@ use baton_test_cluster::client::Client;
 use tonic::{Code, Request};
 
 use crate::support::http::post;
-use crate::support::{Fixture, code_and_message, grant, lock, revoke, token};
+use crate::support::{Fixture, acquire, code_and_message, grant, requests, revoke, token};
 
 async fn put(client: &Client, token: Option<i64>) -> (Code, String) {
-    let mut put = Request::new(PutRequest {
-        key: "job/state/a".into(),
-        ..PutRequest::default()
-    });
+    let mut put = Request::new(requests::put("job/state/a"));
     if let Some(token) = token {
         put.metadata_mut()
             .insert("baton-fencing-token", token.into());
@@ -37,13 +34,11 @@ async fn a_write_with_a_stale_token_is_rejected_and_names_the_holder() {
     assert!(text.contains("the lock is not held"), "{text}");
 
     let first = grant(client, 600).await;
-    let held = lock(client, "locks/job", first).response().await;
-    let stale = token(&held.expect("the lock"));
+    let stale = token(&acquire(client, "locks/job", first).await);
     assert_eq!(put(client, Some(stale)).await.0, Code::Ok);
     revoke(client, first).await;
     let second = grant(client, 600).await;
-    let held = lock(client, "locks/job", second).response().await;
-    let now = token(&held.expect("the lock"));
+    let now = token(&acquire(client, "locks/job", second).await);
     let (code, text) = put(client, Some(stale)).await;
     assert_eq!(code, Code::FailedPrecondition);
     let holder = format!("the lock is held by \"locks/job/{second:x}\" with token {now}.");
@@ -96,8 +91,7 @@ async fn lock_history_survives_a_compaction() {
     let mut tokens = Vec::new();
     for _ in 0..2 {
         let session = grant(client, 600).await;
-        let held = lock(client, "job", session).response().await;
-        tokens.push((session, token(&held.expect("the lock"))));
+        tokens.push((session, token(&acquire(client, "job", session).await)));
         revoke(client, session).await;
     }
     let revision = client.revision().await.expect("a revision");

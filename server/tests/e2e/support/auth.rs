@@ -4,7 +4,8 @@ use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::auth_client::AuthClient;
-use baton_test_cluster::process::Member;
+use baton_test_cluster::client::Client;
+use baton_test_cluster::process::{Cluster, Member};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tonic::client::Grpc;
@@ -13,6 +14,8 @@ use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::http::post;
+use super::{requests, start_cluster};
+use crate::baton;
 
 /// Users and their permission on the keys under `k/`.
 pub const USERS: [(&str, Option<Type>); 4] = [
@@ -158,5 +161,77 @@ pub async fn enable_auth_over_http(member: &Member) {
     ] {
         let page = post(member, path, "", body).await;
         assert_eq!(page.status, 200, "{path}: {page:?}");
+    }
+}
+
+/// A single member with authentication enabled.
+pub struct AuthServer {
+    pub cluster: Cluster,
+    pub client: Client,
+    /// The token of root.
+    pub root: String,
+    /// The token of the user `both`.
+    pub user: String,
+}
+
+impl AuthServer {
+    pub async fn start(flags: &[&str]) -> Self {
+        let program = flags.iter().fold(baton(), |it, flag| it.flag(*flag));
+        let cluster = start_cluster(&program.flag("--bcrypt-cost=4"), 1).await;
+        let client = cluster.members[0].client();
+        let channel = client.channel();
+        enable_auth(&channel).await;
+        Self {
+            root: authenticate(&channel, "root").await,
+            user: authenticate(&channel, "both").await,
+            cluster,
+            client,
+        }
+    }
+
+    pub async fn call<Q: Message + 'static, A: Message + Default + 'static>(
+        &self,
+        token: &str,
+        path: &'static str,
+        message: Q,
+    ) -> Result<A, Status> {
+        call_rpc(self.client.channel(), path, Some(token.to_owned()), message).await
+    }
+
+    /// Makes a call that must succeed.
+    pub async fn as_root(&self, path: &'static str, message: impl Message + 'static) {
+        self.call(&self.root, path, message).await.expect(path)
+    }
+
+    pub async fn put(&self, key: &'static str) {
+        let put = requests::put(key);
+        self.as_root("/etcdserverpb.KV/Put", put).await;
+    }
+
+    /// Returns the number of keys in a range.
+    pub async fn count(&self, range: pb::RangeRequest) -> i64 {
+        let found = self.call(&self.root, "/etcdserverpb.KV/Range", range);
+        let found: pb::RangeResponse = found.await.expect("a range");
+        found.count
+    }
+
+    /// Revokes the role that has the same name as the user.
+    pub async fn revoke_role(&self, name: &str) {
+        let revoke = pb::AuthUserRevokeRoleRequest {
+            name: name.into(),
+            role: name.into(),
+        };
+        let path = "/etcdserverpb.Auth/UserRevokeRole";
+        self.as_root(path, revoke).await;
+    }
+
+    pub async fn change_password(&self, name: &str) {
+        let change = pb::AuthUserChangePasswordRequest {
+            name: name.into(),
+            password: "another".into(),
+            ..Default::default()
+        };
+        let path = "/etcdserverpb.Auth/UserChangePassword";
+        self.as_root(path, change).await;
     }
 }
