@@ -193,18 +193,12 @@ pub fn store(seed: u64, turn: u64, rounds: u64) -> Plan {
         (7000, 2500, Fault::Isolate { target: follower }),
     ];
     let faults = (0..rounds).flat_map(|number| {
-        round.clone().map(|(at_ms, hold_ms, fault)| PlannedFault {
-            at_ms: number * ROUND_MS + at_ms,
-            hold_ms,
-            fault,
+        round.clone().map(|(at_ms, hold_ms, fault)| {
+            PlannedFault::new(number * ROUND_MS + at_ms, hold_ms, fault)
         })
     });
     // At most 4 MiB/s, which the stalled flusher can just keep up with.
-    let mut workloads = vec![Load {
-        workload: Workload::Bulk,
-        clients: 2,
-        pause_ms: 1000,
-    }];
+    let mut workloads = vec![Load::new(Workload::Bulk, 2, 1000)];
     let has_joins = turn & 1 == 1;
     workloads.extend(has_joins.then(|| load(Workload::Members)));
     let name = format!("store {turn}");
@@ -376,11 +370,7 @@ pub fn points(seed: u64, turn: u64) -> Plan {
                 action: fault::point_action(&mut rng),
             },
         });
-        faults.extend(cause.map(|fault| PlannedFault {
-            at_ms: at_ms + 500,
-            hold_ms: 3000,
-            fault,
-        }));
+        faults.extend(cause.map(|fault| PlannedFault::new(at_ms + 500, 3000, fault)));
     }
     with_gates(Plan {
         seed: seed::stream_seed(seed, &name),
@@ -459,11 +449,7 @@ fn long(seed: u64, number: u64) -> Plan {
         (Workload::Queue, 3),
         (Workload::Maintenance, 1),
     ]
-    .map(|(workload, clients)| Load {
-        workload,
-        clients,
-        pause_ms: 60,
-    })
+    .map(|(workload, clients)| Load::new(workload, clients, 60))
     .to_vec();
     plan.gates.push(Gate::new("growth/long lives", MEMBERS));
     with_gates(plan)
@@ -496,7 +482,7 @@ pub fn with_gates(mut plan: Plan) -> Plan {
             Workload::Election => gate("election/leaderships", 3),
             Workload::Queue => gate("queue/acknowledgements", 5),
             Workload::Barrier => gate("barrier/barriers", 1),
-            Workload::Pulse => {}
+            Workload::Pulse | Workload::RecipesMisused => {}
             Workload::Roles => {
                 gate("roles/changes of rules", 30);
                 gate("roles/allowed", 50);
@@ -507,7 +493,6 @@ pub fn with_gates(mut plan: Plan) -> Plan {
                 gate("sharing/holds", 10);
                 gate("jobs/pushed", 2);
             }
-            Workload::RecipesMisused => {}
             Workload::Bulk => {
                 gate("store/large writes", 3);
                 gate("store/old values read", 1);

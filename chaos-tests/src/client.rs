@@ -72,6 +72,11 @@ impl Client {
         }
     }
 
+    /// The workload name in histories.
+    pub fn workload(&self) -> &'static str {
+        self.workload
+    }
+
     /// The user name, or an empty string.
     pub fn user(&self) -> &str {
         &self.user

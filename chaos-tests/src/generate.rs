@@ -108,11 +108,8 @@ pub fn plan(seed: u64, spec: &PlanSpec) -> Plan {
 pub fn draw_members(plan: &mut Plan, may_add: bool) {
     let mut rng = seed::stream(plan.seed, "members");
     if may_add && plan.members > 2 && rng.random_range(0..6) == 0 {
-        plan.workloads.push(Load {
-            workload: Workload::Members,
-            clients: rng.random_range(1..=2),
-            pause_ms: 20,
-        });
+        plan.workloads
+            .push(Load::new(Workload::Members, rng.random_range(1..=2), 20));
     }
     if plan.has(Workload::Members) {
         plan.faults.retain(|planned| !damages(&planned.fault));
@@ -236,11 +233,7 @@ fn faults(
         let again = damages(&fault) && damaged;
         if !again && at_ms + hold_ms <= duration_ms {
             damaged |= damages(&fault);
-            planned.push(PlannedFault {
-                at_ms,
-                hold_ms,
-                fault,
-            });
+            planned.push(PlannedFault::new(at_ms, hold_ms, fault));
         }
         // Faults sometimes overlap, but never with corruption, which already takes a member away.
         let alone = planned.last().is_some_and(|last| damages(&last.fault));

@@ -68,11 +68,11 @@ fn sequential_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec
     let mut planned = sequential(faults);
     let end_ms = planned.iter().map(|p| p.at_ms + p.hold_ms).max();
     let hold_ms = end_ms.unwrap_or_default();
-    planned.extend(all_the_time.into_iter().map(|fault| PlannedFault {
-        at_ms: 0,
-        hold_ms,
-        fault,
-    }));
+    planned.extend(
+        all_the_time
+            .into_iter()
+            .map(|fault| PlannedFault::new(0, hold_ms, fault)),
+    );
     planned
 }
 
@@ -206,11 +206,8 @@ impl Trial {
     pub fn plan(&self, seed: u64, run: u64) -> Plan {
         let faults = (self.faults)();
         let end_ms = faults.iter().map(|p| p.at_ms + p.hold_ms + GAP_MS).max();
-        let load = |workload: &Workload| Load {
-            workload: *workload,
-            clients: if *workload == Members { 2 } else { 6 },
-            pause_ms: 5,
-        };
+        let load =
+            |workload: &Workload| Load::new(*workload, if *workload == Members { 2 } else { 6 }, 5);
         let changes_members = self.workloads.contains(&Members);
         let hurry = changes_members.then(|| NO_STRICT_RECONFIG.to_owned());
         let plan = Plan {

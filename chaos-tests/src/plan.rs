@@ -104,6 +104,17 @@ pub struct Load {
     pub pause_ms: u64,
 }
 
+impl Load {
+    /// Creates a load of `clients` clients that pause for up to `pause_ms` between operations.
+    pub const fn new(workload: Workload, clients: u32, pause_ms: u64) -> Self {
+        Self {
+            workload,
+            clients,
+            pause_ms,
+        }
+    }
+}
+
 /// The workloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -156,6 +167,17 @@ pub struct PlannedFault {
     pub fault: Fault,
 }
 
+impl PlannedFault {
+    /// Schedules `fault` at `at_ms`, to be healed `hold_ms` later.
+    pub const fn new(at_ms: u64, hold_ms: u64, fault: Fault) -> Self {
+        Self {
+            at_ms,
+            hold_ms,
+            fault,
+        }
+    }
+}
+
 /// Schedules faults back to back from `first_ms` on, `gap_ms` apart. Each fault is paired with its duration in milliseconds.
 pub fn sequential(
     first_ms: u64,
@@ -165,11 +187,7 @@ pub fn sequential(
     let mut at_ms = first_ms;
     let mut planned = Vec::new();
     for (hold_ms, fault) in faults {
-        planned.push(PlannedFault {
-            at_ms,
-            hold_ms,
-            fault,
-        });
+        planned.push(PlannedFault::new(at_ms, hold_ms, fault));
         at_ms += hold_ms + gap_ms;
     }
     planned

@@ -149,13 +149,8 @@ impl<R: FnMut(&Plan) -> Result<Verdict>> Search<'_, R> {
     /// Moves the remaining faults forward and shortens the run.
     fn shorten(&mut self) -> Result<()> {
         let mut plan = self.smallest.clone();
-        let first = plan
-            .faults
-            .iter()
-            .map(|planned| planned.at_ms)
-            .min()
-            .unwrap_or_default();
-        let shift = first.saturating_sub(MARGIN);
+        let first = plan.faults.iter().map(|planned| planned.at_ms).min();
+        let shift = first.unwrap_or_default().saturating_sub(MARGIN);
         for planned in &mut plan.faults {
             planned.at_ms -= shift;
         }
@@ -216,12 +211,8 @@ mod tests {
     };
 
     fn plan() -> Plan {
-        let all = [
-            Workload::Register,
-            Workload::Watch,
-            Workload::Lease,
-            Workload::Lock,
-        ];
+        use Workload::{Lease, Lock, Register, Watch};
+        let all = [Register, Watch, Lease, Lock];
         let kinds = [
             Fault::Bridge,
             Fault::Kill {
@@ -239,10 +230,8 @@ mod tests {
             .cycle()
             .take(18)
             .enumerate()
-            .map(|(place, fault)| PlannedFault {
-                at_ms: 2000 + 1000 * place as u64,
-                hold_ms: 1500,
-                fault: fault.clone(),
+            .map(|(place, fault)| {
+                PlannedFault::new(2000 + 1000 * place as u64, 1500, fault.clone())
             });
         Plan {
             name: "much".into(),
@@ -250,13 +239,7 @@ mod tests {
             members: 3,
             server: Server::default(),
             duration_ms: 30_000,
-            workloads: all
-                .map(|workload| Load {
-                    workload,
-                    clients: 8,
-                    pause_ms: 10,
-                })
-                .to_vec(),
+            workloads: all.map(|workload| Load::new(workload, 8, 10)).to_vec(),
             faults: faults.collect(),
             gates: vec![Gate::new("leaders/changes", 3)],
         }
@@ -301,17 +284,9 @@ mod tests {
             .map(|planned| planned.fault.kind())
             .collect();
         assert_eq!(kinds, ["kill", "pause"]);
-        let leases = Load {
-            workload: Workload::Lease,
-            clients: 2,
-            pause_ms: 10,
-        };
+        let leases = Load::new(Workload::Lease, 2, 10);
         assert_eq!(shrunk.plan.workloads, [leases]);
-        assert!(
-            shrunk.plan.duration_ms < 8000,
-            "{}",
-            shrunk.plan.duration_ms
-        );
+        assert!(shrunk.plan.duration_ms < 8000, "{shrunk:?}");
         assert!(shrunk.minimal && shrunk.runs < 100, "{}", shrunk.runs);
         assert!(planted(&shrunk.plan));
     }
@@ -343,10 +318,7 @@ mod tests {
             runs += 1;
             Ok(verdict("leases", planted(plan) && runs % 3 == 0))
         };
-        let effort = Budget {
-            tries: 3,
-            runs: 1000,
-        };
+        let effort = Budget { tries: 3, ..EFFORT };
         let shrunk = shrink(&plan(), &wanted(), effort, run).unwrap();
         assert_eq!(shrunk.plan.faults.len(), 2);
     }

@@ -53,11 +53,9 @@ async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)])
         witnessed: Witnessed::default(),
         machines: Machines::new(|_, _| Box::pin(async {})),
     };
-    let loads = workloads.iter().map(|&(workload, clients)| Load {
-        workload,
-        clients,
-        pause_ms: 20,
-    });
+    let loads = workloads
+        .iter()
+        .map(|&(workload, clients)| Load::new(workload, clients, 20));
     let stalls = tokio::spawn(record_stalls(context.recorder.clone()));
     let mut witnesses = Witnesses::start(&context);
     let loads = workload::start(loads, &context);
@@ -156,10 +154,8 @@ async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
         what.contains("was told that it has everything up to")
             || what.contains("was told that the value before was nothing")
     };
-    let others: Vec<&str> = violations(&plain)
-        .into_iter()
-        .filter(|what| !known(what))
-        .collect();
+    let mut others = violations(&plain);
+    others.retain(|what| !known(what));
     assert_eq!(others, [""; 0]);
     assert!(plain.facts.contains_key("events compared"));
 

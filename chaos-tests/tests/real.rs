@@ -1,7 +1,6 @@
 //! Tests of the sandbox, network, disks and nemesis for real processes, each in its own sandbox. A test is skipped if the host
 //! cannot create namespaces or lacks a tool.
 
-use std::future::Future;
 use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -261,11 +260,7 @@ impl Fixture {
 
     /// Injects a fault and holds it for `hold_ms`, or until `over` turns true.
     fn play(&self, number: usize, hold_ms: u64, fault: Fault) -> impl Future<Output = ()> + use<> {
-        let planned = PlannedFault {
-            at_ms: 0,
-            hold_ms,
-            fault,
-        };
+        let planned = PlannedFault::new(0, hold_ms, fault);
         self.nemesis.clone().play(number, planned)
     }
 

@@ -28,11 +28,7 @@ fn plan(seed: u64) -> Plan {
             target: Target::All,
         },
     });
-    let load = |workload| Load {
-        workload,
-        clients: 2,
-        pause_ms: 60,
-    };
+    let load = |workload| Load::new(workload, 2, 60);
     Plan {
         name: "lies".into(),
         seed,

@@ -134,11 +134,11 @@ fn faults(members: u64, duration_ms: u64, rng: &mut SmallRng) -> Vec<PlannedFaul
             continue;
         }
         let hold_ms = rng.random_range(kind.hold_ms.clone());
-        planned.push(PlannedFault {
+        planned.push(PlannedFault::new(
             at_ms,
-            hold_ms: hold_ms.min(duration_ms - at_ms),
+            hold_ms.min(duration_ms - at_ms),
             fault,
-        });
+        ));
         let rest = rng.random_range(50..2000);
         at_ms += if overlap && rng.random_bool(0.5) {
             rest

@@ -9,7 +9,7 @@ use baton_proto::etcdserverpb as pb;
 use batond::node::sim::{Counts, Disks, FrameFaults, SimNet};
 use batond::storage::SimDisk;
 use chaos_tests::client::{Client, Dial};
-use chaos_tests::history::{FaultStep, Member, Outcome, Phase, Record, Recorder};
+use chaos_tests::history::{FaultStep, Member, Outcome, Phase, Record, Recorder, Request};
 use chaos_tests::plan::{Fault, Plan, PlannedFault, PointAction, Target};
 use chaos_tests::seed;
 use chaos_tests::workload::witness::Witnessed;
@@ -78,6 +78,7 @@ impl Nemesis {
     /// Creates the nemesis of a cluster.
     pub fn of(cluster: &Cluster, plan: &Plan, witnessed: Witnessed) -> Self {
         let world = cluster.world();
+        let machines = cluster.machines().iter();
         Self {
             control: cluster.control().clone(),
             members: plan.members,
@@ -87,11 +88,7 @@ impl Nemesis {
             witnessed,
             recorder: cluster.recorder().clone(),
             points: world.points.clone(),
-            disks: cluster
-                .machines()
-                .iter()
-                .map(|machine| machine.disks.clone())
-                .collect(),
+            disks: machines.map(|machine| machine.disks.clone()).collect(),
             active: Arc::default(),
             seed: plan.seed,
             heartbeat: Duration::from_millis(plan.server.heartbeat_ms),
@@ -120,10 +117,8 @@ impl Nemesis {
                 making.make(fault).await;
             });
         }
-        while let Some(made) = tasks.join_next().await {
-            // A panic is already recorded in the history.
-            let _ = made;
-        }
+        // A panic is already recorded in the history.
+        while tasks.join_next().await.is_some() {}
     }
 
     /// Starts a member and waits until it serves.
@@ -226,30 +221,18 @@ impl Injection {
         let leader = nemesis.leader();
         let may_fail = usize::try_from((nemesis.members - 1) / 2).unwrap_or_default();
         match target {
-            Target::Leader => leader.into_iter().collect(),
+            Target::Leader => return leader.into_iter().collect(),
             Target::Follower => {
                 running.retain(|member| Some(*member) != leader);
                 running.truncate(1);
-                running
             }
-            Target::Any => {
-                running.truncate(1);
-                running
-            }
-            Target::Minority => {
-                running.truncate(may_fail);
-                running
-            }
-            Target::Majority => {
-                running.truncate(may_fail + 1);
-                running
-            }
-            Target::All => running,
-            Target::Member(member) => {
-                running.retain(|one| *one == member);
-                running
-            }
+            Target::Any => running.truncate(1),
+            Target::Minority => running.truncate(may_fail),
+            Target::Majority => running.truncate(may_fail + 1),
+            Target::All => {}
+            Target::Member(member) => running.retain(|one| *one == member),
         }
+        running
     }
 
     /// Resolves the target; without one, the fault is skipped.
@@ -351,12 +334,7 @@ impl Injection {
     /// Restarts all targets at once, as after a site-wide power failure.
     async fn restart_stopped(&self) {
         self.tell(Phase::Healing);
-        for member in &self.members {
-            self.nemesis
-                .control
-                .order(*member, ProcessCommand::Start)
-                .await;
-        }
+        self.order_all(ProcessCommand::Start).await;
         self.tell(Phase::Healed("started again".into()));
     }
 
@@ -394,7 +372,7 @@ impl Injection {
             Fault::Ring => {
                 let members = self.nemesis.members;
                 if members < 5 {
-                    return self.tell(Phase::Skipped("a ring needs five members".into()));
+                    return self.skip("a ring needs five members");
                 }
                 self.tell(Phase::Installing);
                 self.cut(|a, b| {
@@ -459,9 +437,7 @@ impl Injection {
                 self.hold_mishaps(mishaps, "messages mistreated", count)
                     .await;
             }
-            Fault::StaleSnapshot { target } => {
-                self.stale_snapshot(target).await;
-            }
+            Fault::StaleSnapshot { target } => self.stale_snapshot(target).await,
             Fault::SlowLink { target, kbit } => {
                 if self.aim(target) {
                     for member in &self.members {
@@ -542,11 +518,8 @@ impl Injection {
                 if self.aim(target) {
                     let slow_down = |by| self.disks().for_each(|disks| disks.slow_down(by));
                     slow_down(Duration::from_millis(ms));
-                    self.hold_and_prove(
-                        &format!("syncs that took {ms} ms longer"),
-                        self.delayed_syncs(),
-                    )
-                    .await;
+                    let what = format!("syncs that took {ms} ms longer");
+                    self.hold_and_prove(&what, self.delayed_syncs()).await;
                     self.tell(Phase::Healing);
                     slow_down(Duration::ZERO);
                     self.tell(Phase::Healed("syncs are fast again".into()));
@@ -646,7 +619,7 @@ impl Injection {
     /// Splits the cluster into two halves that are connected only through one member.
     async fn bridge(&mut self) {
         if self.nemesis.members < 3 {
-            return self.tell(Phase::Skipped("a bridge needs three members".into()));
+            return self.skip("a bridge needs three members");
         }
         let mut members: Vec<Member> = self.nemesis.everyone().collect();
         members.shuffle(&mut self.rng);
@@ -838,20 +811,9 @@ impl Injection {
         self.restart_stopped().await;
     }
 
-    async fn ask(
-        &self,
-        member: Member,
-        request: impl Into<chaos_tests::history::Request>,
-    ) -> Outcome {
-        let nemesis = &self.nemesis;
-        let call_timeout = Duration::from_secs(5);
-        let mut client = Client::new(
-            &nemesis.dial,
-            &nemesis.recorder,
-            NEMESIS,
-            member,
-            call_timeout,
-        );
+    async fn ask(&self, member: Member, request: impl Into<Request>) -> Outcome {
+        let Nemesis { dial, recorder, .. } = &self.nemesis;
+        let mut client = Client::new(dial, recorder, NEMESIS, member, Duration::from_secs(5));
         client.call(request).await
     }
 

@@ -190,11 +190,9 @@ impl Row {
     pub fn plan(&self, run: &str) -> Plan {
         let end_ms = CALM_MS + (self.seconds * 1000).max(APART_MS * self.faults.len() as u64);
         let begins = (0..).map(|number| CALM_MS + number * APART_MS);
-        let faults = begins.zip(self.faults).map(|(at_ms, fault)| PlannedFault {
-            at_ms,
-            hold_ms: end_ms - at_ms,
-            fault: fault.clone(),
-        });
+        let faults = begins
+            .zip(self.faults)
+            .map(|(at_ms, fault)| PlannedFault::new(at_ms, end_ms - at_ms, fault.clone()));
         Plan {
             name: format!("{} {run}", self.name),
             // The same for every product.
@@ -210,11 +208,7 @@ impl Row {
                 ..Server::default()
             },
             duration_ms: end_ms,
-            workloads: vec![Load {
-                workload: Workload::Pulse,
-                clients: 1,
-                pause_ms: PACE_MS,
-            }],
+            workloads: vec![Load::new(Workload::Pulse, 1, PACE_MS)],
             faults: faults.collect(),
             gates: Vec::new(),
         }

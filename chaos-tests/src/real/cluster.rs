@@ -104,11 +104,7 @@ impl Cluster {
                 .await
                 .with_context(|| format!("cannot make a disk for m{member}"))?;
             let moved = clock::is_moved_by(plan) && clock::missing(server).is_none();
-            let clock = if moved {
-                Some(Clock::make(&home)?)
-            } else {
-                None
-            };
+            let clock = moved.then(|| Clock::make(&home)).transpose()?;
             let mut arguments = arguments(plan, member, known);
             let certificates = cluster.certificates.iter();
             arguments.extend(certificates.flat_map(|c| c.flags()).map(OsString::from));

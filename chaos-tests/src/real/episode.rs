@@ -260,13 +260,11 @@ async fn heal(cluster: &Cluster) -> Result<()> {
 /// Waits up to [`RECOVERY_TIMEOUT`] for all members to respond and elect a leader.
 async fn recover(cluster: &Cluster) {
     let began = Instant::now();
+    let left = || RECOVERY_TIMEOUT.saturating_sub(began.elapsed());
     for node in &cluster.nodes {
-        node.answers(RECOVERY_TIMEOUT.saturating_sub(began.elapsed()))
-            .await;
+        node.answers(left()).await;
     }
-    cluster
-        .await_leader(RECOVERY_TIMEOUT.saturating_sub(began.elapsed()))
-        .await;
+    cluster.await_leader(left()).await;
 }
 
 /// Returns the highest revision that any member reports.

@@ -17,7 +17,7 @@ use rand::seq::SliceRandom;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::generator::{compare, op};
+use super::kv_ops::{batch, compare, get, op, put};
 use crate::history::{Answer, Outcome, Request};
 
 /// Workload name in histories, and key prefix.
@@ -103,15 +103,13 @@ impl Appender {
             .map(|list| (list, rng.random_bool(0.5)))
             .collect();
         self.tries = TRIES;
-        pb::TxnRequest {
-            success: self.reads(),
-            ..Default::default()
-        }
-        .into()
+        batch(self.reads()).into()
     }
 
-    fn reads(&self) -> Vec<pb::RequestOp> {
-        self.lists.iter().map(|(list, _)| read(list)).collect()
+    fn reads(&self) -> impl Iterator<Item = Op> {
+        self.lists
+            .iter()
+            .map(|(list, _)| Op::RequestRange(get(list)))
     }
 
     /// Returns the transaction's next request, or `None` when it is finished.
@@ -128,7 +126,7 @@ impl Appender {
         }
         self.tries -= 1;
         let mut request = pb::TxnRequest {
-            failure: self.reads(),
+            failure: self.reads().map(op).collect(),
             ..Default::default()
         };
         for ((list, appends), response) in std::iter::zip(&self.lists, &answer.responses) {
@@ -150,22 +148,11 @@ impl Appender {
                     value.push(',');
                 }
                 value += &element.to_string();
-                op(Op::RequestPut(pb::PutRequest {
-                    key: list.clone(),
-                    value: value.into(),
-                    ..Default::default()
-                }))
+                op(Op::RequestPut(put(list, value, 0)))
             } else {
-                read(list)
+                op(Op::RequestRange(get(list)))
             });
         }
         Some(request.into())
     }
-}
-
-fn read(list: &Bytes) -> pb::RequestOp {
-    op(Op::RequestRange(pb::RangeRequest {
-        key: list.clone(),
-        ..Default::default()
-    }))
 }

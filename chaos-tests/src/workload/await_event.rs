@@ -1,6 +1,5 @@
 //! Waits for an event on a key by watching it.
 
-use std::future::Future;
 use std::pin::pin;
 
 use baton_proto::etcdserverpb as pb;
@@ -26,7 +25,6 @@ pub enum WaitResult {
 /// Waits for an event of `kind` on a key or range, at `revision` or later, by one watch at the client's member.
 pub async fn event(
     context: &Context,
-    workload: &'static str,
     client: &Client,
     kind: EventType,
     (key, range_end): (Bytes, Bytes),
@@ -45,7 +43,7 @@ pub async fn event(
     };
     let watcher = context.recorder.next_watcher();
     let mut give_up = pin!(give_up);
-    let opening = Stream::open_on(context, workload, client, watcher, request);
+    let opening = Stream::open_on(context, client, watcher, request);
     let opened = tokio::select! {
         biased;
         () = &mut give_up => return WaitResult::GivenUp,
@@ -57,10 +55,7 @@ pub async fn event(
     loop {
         let received = tokio::select! {
             biased;
-            () = &mut give_up => {
-                drop(stream);
-                return WaitResult::GivenUp;
-            }
+            () = &mut give_up => return WaitResult::GivenUp,
             received = stream.receive_within(context.call_timeout) => received,
         };
         match received {
@@ -68,16 +63,10 @@ pub async fn event(
             Ok(Some((_, response))) => {
                 let deleted = response.events.iter().find_map(|event| event.kv.as_ref());
                 if let Some(kv) = deleted {
-                    let revision = kv.mod_revision;
-                    drop(stream);
-                    return WaitResult::Came(revision);
+                    return WaitResult::Came(kv.mod_revision);
                 }
             }
-            Ok(None) => {
-                drop(stream);
-                return WaitResult::Unsure;
-            }
-            Err(_) => return WaitResult::Unsure,
+            Ok(None) | Err(_) => return WaitResult::Unsure,
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::mvccpb::event::EventType;
+use baton_proto::mvccpb::event::EventType::{Delete, Put};
 use bytes::Bytes;
 use pb::range_request::SortOrder;
 use pb::request_op::Request as Op;
@@ -16,7 +16,10 @@ use tokio::task::JoinSet;
 
 use super::Context;
 use super::await_event::{WaitResult, event};
-use super::kv_ops::{by_creation, created_at, delete, get, prefix_end, put, ranges, txn};
+use super::kv_ops::{
+    batch, by_creation, created_at, delete, delete_prefix, get, prefix_end, put, put_if_created,
+    ranges, txn,
+};
 use super::session::Session;
 use super::wait_queue::RETRY_DELAY;
 use crate::client::Client;
@@ -39,9 +42,8 @@ pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
         let mut rng = context.rng(&format!("barrier/{number}"));
-        let member = context.any_member(&mut rng);
         let part = Actor {
-            client: context.client(BARRIER, member),
+            client: context.client(BARRIER, context.any_member(&mut rng)),
             context: context.clone(),
             number,
             rng,
@@ -64,21 +66,14 @@ struct Actor {
 
 impl Actor {
     async fn go_elsewhere(&mut self) {
-        let member = self.context.any_member(&mut self.rng);
-        self.client.move_to(member);
+        self.client.move_to(self.context.any_member(&mut self.rng));
         self.context.sleep(RETRY_DELAY).await;
-    }
-
-    async fn stopped(context: Context) {
-        let mut stop = context.stop;
-        // An error means that the run was dropped.
-        let _ = stop.wait_for(|stop| *stop).await;
     }
 
     async fn session(&mut self) -> Option<Session> {
         let seconds = self.rng.random_range(1..=3);
         let (client, rng) = (&mut self.client, &mut self.rng);
-        let session = Session::open(&self.context, client, BARRIER, seconds, rng).await;
+        let session = Session::open(&self.context, client, seconds, rng).await;
         if session.is_none() {
             self.go_elsewhere().await;
         }
@@ -98,11 +93,7 @@ impl Actor {
                 }
                 generation += 1;
                 let gate = format!("{GATES}{generation}");
-                let up = txn(
-                    [created_at(&gate, 0)],
-                    [Op::RequestPut(put(&gate, "up", session.lease()))],
-                    [],
-                );
+                let up = put_if_created(&gate, 0, "up".into(), session.lease());
                 if !matches!(self.client.call(up).await, Outcome::Ok(_)) {
                     // The key may appear later, and is deleted with the session.
                     break;
@@ -160,16 +151,9 @@ impl Actor {
     /// `None` when the workload must stop.
     async fn wait_for_gate(&mut self, gate: &str, mut at: i64) -> Option<i64> {
         loop {
-            let waited = event(
-                &self.context,
-                BARRIER,
-                &self.client,
-                EventType::Delete,
-                (Bytes::copy_from_slice(gate.as_bytes()), Bytes::new()),
-                at + 1,
-                Self::stopped(self.context.clone()),
-            );
-            match waited.await {
+            let key = (gate.to_owned().into(), Bytes::new());
+            let stop = self.context.until_stopped();
+            match event(&self.context, &self.client, Delete, key, at + 1, stop).await {
                 WaitResult::Came(revision) => return Some(revision),
                 WaitResult::GivenUp => return None,
                 WaitResult::Unsure => {}
@@ -202,12 +186,7 @@ impl Actor {
             // Once all have entered a barrier, all have left the previous one.
             if tidies && generation > 2 {
                 let before = format!("{DOUBLES}{}/", generation - 1);
-                let tidy = pb::DeleteRangeRequest {
-                    range_end: prefix_end(&before),
-                    key: before.into(),
-                    prev_kv: false,
-                };
-                self.client.call(tidy).await;
+                self.client.call(delete_prefix(&before)).await;
             }
         }
         if let Some(session) = session {
@@ -270,14 +249,7 @@ impl Actor {
                 [Op::RequestPut(put(&own, count.to_string(), lease))],
                 [],
             );
-            let look = txn(
-                [],
-                [
-                    Op::RequestRange(get(&ready)),
-                    Op::RequestRange(by_creation(&members)),
-                ],
-                [],
-            );
+            let look = batch([get(&ready), by_creation(&members)].map(Op::RequestRange));
             if !matches!(self.client.call(come).await, Outcome::Ok(_)) {
                 self.go_elsewhere().await;
                 continue;
@@ -295,31 +267,19 @@ impl Actor {
                 return Some(at);
             }
             if here.count >= i64::from(count) {
-                let all_here = txn(
-                    [created_at(&ready, 0)],
-                    [Op::RequestPut(put(&ready, count.to_string(), 0))],
-                    [],
-                );
+                let all_here = put_if_created(&ready, 0, count.to_string(), 0);
                 self.client.call(all_here).await;
                 continue;
             }
-            let context = self.context.clone();
             let give_up = async {
                 tokio::select! {
                     biased;
-                    () = Self::stopped(context.clone()) => {}
+                    () = self.context.until_stopped() => {}
                     () = lost(session.as_ref()) => {}
                 }
             };
-            let waited = event(
-                &context,
-                BARRIER,
-                &self.client,
-                EventType::Put,
-                (Bytes::copy_from_slice(place.as_bytes()), prefix_end(place)),
-                at + 1,
-                give_up,
-            );
+            let keys = (place.to_owned().into(), prefix_end(place));
+            let waited = event(&self.context, &self.client, Put, keys, at + 1, give_up);
             if waited.await == WaitResult::Unsure {
                 self.go_elsewhere().await;
             }
@@ -340,18 +300,9 @@ impl Actor {
             if here.kvs.is_empty() {
                 return Some(at);
             }
-            let waited = event(
-                &self.context,
-                BARRIER,
-                &self.client,
-                EventType::Delete,
-                (
-                    Bytes::copy_from_slice(members.as_bytes()),
-                    prefix_end(&members),
-                ),
-                at + 1,
-                Self::stopped(self.context.clone()),
-            );
+            let keys = (members.clone().into(), prefix_end(&members));
+            let stop = self.context.until_stopped();
+            let waited = event(&self.context, &self.client, Delete, keys, at + 1, stop);
             if waited.await == WaitResult::Unsure {
                 self.go_elsewhere().await;
             }

@@ -83,13 +83,9 @@ pub fn puts(context: &Context, prefix: &str, keys: Range<u32>) -> pb::TxnRequest
     let put = |key| {
         let key = format!("{prefix}{key}");
         let value = [format!("{key}/{serial}").as_bytes(), &PADDING].concat();
-        let request = Some(Op::RequestPut(kv_ops::put(&key, value, 0)));
-        pb::RequestOp { request }
+        Op::RequestPut(kv_ops::put(&key, value, 0))
     };
-    pb::TxnRequest {
-        success: keys.map(put).collect(),
-        ..Default::default()
-    }
+    kv_ops::batch(keys.map(put))
 }
 
 /// Compacts at `revision` once a witness has seen it.

@@ -5,13 +5,12 @@
 //! control, one that does not. Occasionally a holder pauses beyond its TTL and continues as if it still held the lock, crashes,
 //! or abandons its wait.
 
-use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::pin;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::mvccpb::event::EventType;
+use baton_proto::mvccpb::event::EventType::Delete;
 use bytes::Bytes;
 use pb::request_op::Request as Op;
 use rand::Rng;
@@ -122,13 +121,7 @@ impl<P: Contended> Contender<P> {
     pub async fn run(mut self) {
         while !self.context.stopped() {
             let seconds = self.rng.random_range(1..=3);
-            let session = Session::open(
-                &self.context,
-                &mut self.client,
-                P::WORKLOAD,
-                seconds,
-                &mut self.rng,
-            );
+            let session = Session::open(&self.context, &mut self.client, seconds, &mut self.rng);
             match session.await {
                 Some(session) => self.contend(session).await,
                 None => self.go_elsewhere().await,
@@ -138,8 +131,7 @@ impl<P: Contended> Contender<P> {
 
     /// Continues as a new process, which is required after an abandoned call.
     fn go_elsewhere_at_once(&mut self) {
-        let member = self.context.any_member(&mut self.rng);
-        self.client.move_to(member);
+        self.client.move_to(self.context.any_member(&mut self.rng));
     }
 
     /// Pauses, then continues as a new process.
@@ -276,9 +268,8 @@ impl<P: Contended> Contender<P> {
     }
 
     fn hold_ended(&self, session: &Session, held: &Held, until: Nanos, end: HoldEnd) {
-        let who = (P::WORKLOAD, &self.client);
         let what = (self.name.as_str(), session.lease());
-        held.ended(&self.context, who, what, until, end);
+        held.ended(&self.context, &self.client, what, until, end);
     }
 
     /// Enqueues at the service and waits for the grant, according to `manner`. Returns `None` if the wait was abandoned or its
@@ -312,14 +303,12 @@ impl<P: Contended> Contender<P> {
             () = patience_ends(&self.context, session, limit) => {}
         }
         let id = session.lease();
-        let mut stop = self.context.stop.clone();
         let waits_on = async {
             tokio::join!(other.call(pb::LeaseRevokeRequest { id }), answer);
         };
         tokio::select! {
             biased;
-            // An error means that the run was dropped.
-            _ = stop.wait_for(|stop| *stop) => {}
+            () = self.context.until_stopped() => {}
             () = waits_on => {}
         }
         None
@@ -352,10 +341,7 @@ impl<P: Contended> Contender<P> {
                 Op::RequestPut(put(&key, value, session.lease())),
                 Op::RequestRange(first_created(&line)),
             ],
-            [
-                Op::RequestRange(get(&key)),
-                Op::RequestRange(first_created(&line)),
-            ],
+            [get(&key), first_created(&line)].map(Op::RequestRange),
         );
         let created = match self.client.call(create).await {
             Outcome::Ok(Answer::Txn(created)) => created,
@@ -400,16 +386,18 @@ impl<P: Contended> Contender<P> {
             let Some(before) = before else {
                 return self.held(key, token);
             };
-            let waited = event(
+            let before = (before.key.clone(), Bytes::new());
+            let give_up = give_up.as_mut();
+            match event(
                 &context,
-                P::WORKLOAD,
                 &self.client,
-                EventType::Delete,
-                (before.key.clone(), Bytes::new()),
+                Delete,
+                before,
                 revision + 1,
-                give_up.as_mut(),
-            );
-            match waited.await {
+                give_up,
+            )
+            .await
+            {
                 WaitResult::Came(_) => {}
                 WaitResult::Unsure => self.go_elsewhere().await,
                 WaitResult::GivenUp => return Attempt::Unclear,
@@ -426,11 +414,9 @@ impl<P: Contended> Contender<P> {
 
 /// Completes when a wait must be abandoned: after `limit`, when the session may have expired, or when the workload must stop.
 async fn patience_ends(context: &Context, session: &Session, limit: Duration) {
-    let mut stop = context.stop.clone();
     tokio::select! {
         biased;
-        // An error means that the run was dropped.
-        _ = stop.wait_for(|stop| *stop) => {}
+        () = context.until_stopped() => {}
         () = session.lost() => {}
         () = tokio::time::sleep(limit) => {}
     }

@@ -6,14 +6,13 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v3electionpb as service;
 use bytes::Bytes;
-use pb::request_op::Request as Op;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 
 use super::Context;
 use super::contender::{Attempt, Contended, Contender};
-use super::kv_ops::{created_at, first_created, prefix_end, put, txn};
+use super::kv_ops::{first_created, prefix_end, put_if_created};
 use super::resource::Resources;
 use super::session::Session;
 use super::stream::Stream;
@@ -38,8 +37,7 @@ pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
         let mut rng = context.rng(&format!("election/{number}"));
-        let member = context.any_member(&mut rng);
-        let client = context.client(ELECTION, member);
+        let client = context.client(ELECTION, context.any_member(&mut rng));
         let election = format!("e{}", number % elections);
         let place = number / elections;
         // The first client of an election is a candidate, and the next ones are observers.
@@ -110,11 +108,7 @@ impl Contended for Leadership {
             };
             return matches!(candidate.client.call(request).await, Outcome::Ok(_));
         }
-        let proclaim = txn(
-            [created_at(&held.key, held.token)],
-            [Op::RequestPut(put(&held.key, value, session.lease()))],
-            [],
-        );
+        let proclaim = put_if_created(&held.key, held.token, value, session.lease());
         match candidate.client.call(proclaim).await {
             Outcome::Ok(Answer::Txn(answer)) => answer.succeeded,
             _ => false,
@@ -171,7 +165,7 @@ impl Observer {
             let observer = self.context.recorder.next_observer();
             // Restart now and then, even without a failure.
             let most = Duration::from_millis(self.rng.random_range(1000..=20_000));
-            let context = self.context.clone();
+            let stopped = self.context.until_stopped();
             let observing = async {
                 if by_service {
                     self.by_service(observer).await;
@@ -179,15 +173,13 @@ impl Observer {
                     self.by_keys(observer).await;
                 }
             };
-            let mut stop = context.stop.clone();
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop) => return,
+                () = stopped => return,
                 () = tokio::time::sleep(most) => {}
                 () = observing => {}
             }
-            let member = self.context.any_member(&mut self.rng);
-            self.client.move_to(member);
+            self.client.move_to(self.context.any_member(&mut self.rng));
             self.context.sleep(RETRY_DELAY).await;
         }
     }
@@ -264,7 +256,7 @@ impl Observer {
             ..Default::default()
         };
         let watcher = self.context.recorder.next_watcher();
-        let opening = Stream::open_on(&self.context, ELECTION, &self.client, watcher, request);
+        let opening = Stream::open_on(&self.context, &self.client, watcher, request);
         let mut stream = opening.await.ok()?;
         let mut leader: Option<Bytes> = None;
         loop {
@@ -278,12 +270,10 @@ impl Observer {
                 if *leader.get_or_insert_with(|| kv.key.clone()) != kv.key {
                     continue;
                 }
-                if event.r#type == 0 {
-                    self.told(observer, kv);
-                } else {
-                    drop(stream);
+                if event.r#type != 0 {
                     return Some(kv.mod_revision);
                 }
+                self.told(observer, kv);
             }
         }
     }

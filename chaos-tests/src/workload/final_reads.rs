@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::Context;
+use super::{Context, kv_ops};
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome, Request};
 
@@ -31,14 +30,7 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
         .collect();
     for client in &mut clients {
         let key = format!("{FINAL}/{}", client.member());
-        let put = |attempt| {
-            pb::PutRequest {
-                key: key.clone().into(),
-                value: format!("{key}/{attempt}").into(),
-                ..Default::default()
-            }
-            .into()
-        };
+        let put = |attempt| kv_ops::put(&key, format!("{key}/{attempt}"), 0).into();
         last = last.max(until_answered(client, put, context.call_timeout).await);
     }
     if last == 0 {
@@ -46,15 +38,12 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
         return last;
     }
     for client in &mut clients {
-        let everything = |_| {
-            pb::RangeRequest {
-                key: Bytes::from_static(b"\0"),
-                range_end: Bytes::from_static(b"\0"),
-                ..Default::default()
-            }
-            .into()
+        let everything = pb::RangeRequest {
+            range_end: "\0".into(),
+            ..kv_ops::get("\0")
         };
-        last = last.max(until_answered(client, everything, SCAN_TIMEOUT).await);
+        let read = |_| everything.clone().into();
+        last = last.max(until_answered(client, read, SCAN_TIMEOUT).await);
     }
     for client in &mut clients {
         let hash = |_| pb::HashKvRequest { revision: last }.into();

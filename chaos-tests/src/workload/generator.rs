@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pb::compare::{CompareResult, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
 use pb::response_op::Response as OpAnswer;
@@ -13,6 +13,8 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
+pub use super::kv_ops::{compare, op};
+use super::kv_ops::{get, put};
 use crate::history::{Answer, Outcome, Request, executed_ops};
 
 /// One client's request generator: its current keys and their last observed state.
@@ -61,8 +63,8 @@ impl Draw {
             0..18 => self.put(rng).into(),
             18..36 => self.get(rng).into(),
             36..56 => self.compare_and_swap(rng).into(),
-            56..64 => self.delete(rng).into(),
-            64..67 => self.delete_range(rng).into(),
+            56..64 => delete((self.key(rng), Bytes::new()), rng).into(),
+            64..67 => delete(self.span(rng), rng).into(),
             67..85 => self.range(rng).into(),
             85..94 => self.several(rng).into(),
             _ => self.nested(rng).into(),
@@ -221,39 +223,21 @@ impl Draw {
         compare(key, Bytes::new(), result, union)
     }
 
+    fn overwrite(&mut self, rng: &mut SmallRng, key: &Bytes) -> pb::PutRequest {
+        pb::PutRequest {
+            prev_kv: rng.random_bool(0.3),
+            ..put(key, self.value(), 0)
+        }
+    }
+
     fn compare_and_swap(&mut self, rng: &mut SmallRng) -> pb::TxnRequest {
         let key = self.key(rng);
-        let read = pb::RangeRequest {
-            key: key.clone(),
-            ..Default::default()
-        };
-        let write = pb::PutRequest {
-            key: key.clone(),
-            value: self.value(),
-            prev_kv: rng.random_bool(0.3),
-            ..Default::default()
-        };
+        let read = get(&key);
+        let write = self.overwrite(rng, &key);
         pb::TxnRequest {
             compare: vec![self.guard(rng, key)],
             success: vec![op(Op::RequestPut(write))],
             failure: vec![op(Op::RequestRange(read))],
-        }
-    }
-
-    fn delete(&self, rng: &mut SmallRng) -> pb::DeleteRangeRequest {
-        pb::DeleteRangeRequest {
-            key: self.key(rng),
-            range_end: Bytes::new(),
-            prev_kv: rng.random_bool(0.5),
-        }
-    }
-
-    fn delete_range(&self, rng: &mut SmallRng) -> pb::DeleteRangeRequest {
-        let (key, range_end) = self.span(rng);
-        pb::DeleteRangeRequest {
-            key,
-            range_end,
-            prev_kv: rng.random_bool(0.5),
         }
     }
 
@@ -289,17 +273,8 @@ impl Draw {
     /// An operation of a transaction.
     fn operation(&mut self, rng: &mut SmallRng, key: Bytes) -> pb::RequestOp {
         op(match rng.random_range(0..10) {
-            0..5 => Op::RequestPut(pb::PutRequest {
-                key,
-                value: self.value(),
-                prev_kv: rng.random_bool(0.3),
-                ..Default::default()
-            }),
-            5..7 => Op::RequestDeleteRange(pb::DeleteRangeRequest {
-                key,
-                range_end: Bytes::new(),
-                prev_kv: rng.random_bool(0.5),
-            }),
+            0..5 => Op::RequestPut(self.overwrite(rng, &key)),
+            5..7 => Op::RequestDeleteRange(delete((key, Bytes::new()), rng)),
             7..9 => Op::RequestRange(pb::RangeRequest {
                 key,
                 revision: if rng.random_bool(0.1) {
@@ -311,9 +286,8 @@ impl Draw {
             }),
             // This read also sees the transaction's earlier writes.
             _ => Op::RequestRange(pb::RangeRequest {
-                key: self.prefix.clone().into(),
                 range_end: self.end(),
-                ..Default::default()
+                ..get(&self.prefix)
             }),
         })
     }
@@ -328,11 +302,7 @@ impl Draw {
             success: vec![self.operation(rng, key(1)), self.operation(rng, key(2))],
             failure: vec![self.operation(rng, key(2))],
         };
-        let write = pb::PutRequest {
-            key: key(0),
-            value: self.value(),
-            ..Default::default()
-        };
+        let write = put(&key(0), self.value(), 0);
         pb::TxnRequest {
             compare: vec![self.guard(rng, key(1))],
             success: vec![op(Op::RequestPut(write)), op(Op::RequestTxn(inner))],
@@ -341,32 +311,10 @@ impl Draw {
     }
 }
 
-/// A comparison.
-pub fn compare(
-    key: Bytes,
-    range_end: Bytes,
-    result: CompareResult,
-    union: TargetUnion,
-) -> pb::Compare {
-    let target = match union {
-        TargetUnion::Version(_) => CompareTarget::Version,
-        TargetUnion::CreateRevision(_) => CompareTarget::Create,
-        TargetUnion::ModRevision(_) => CompareTarget::Mod,
-        TargetUnion::Value(_) => CompareTarget::Value,
-        TargetUnion::Lease(_) => CompareTarget::Lease,
-    };
-    pb::Compare {
-        result: result as i32,
-        target: target as i32,
+fn delete((key, range_end): (Bytes, Bytes), rng: &mut SmallRng) -> pb::DeleteRangeRequest {
+    pb::DeleteRangeRequest {
         key,
         range_end,
-        target_union: Some(union),
-    }
-}
-
-/// An operation of a transaction.
-pub fn op(request: Op) -> pb::RequestOp {
-    pb::RequestOp {
-        request: Some(request),
+        prev_kv: rng.random_bool(0.5),
     }
 }

@@ -16,21 +16,27 @@ pub fn prefix_end(prefix: &str) -> Bytes {
 }
 
 /// A read of one key.
-pub fn get(key: &str) -> pb::RangeRequest {
+pub fn get(key: &(impl AsRef<[u8]> + ?Sized)) -> pb::RangeRequest {
     pb::RangeRequest {
-        key: Bytes::copy_from_slice(key.as_bytes()),
+        key: Bytes::copy_from_slice(key.as_ref()),
         ..Default::default()
+    }
+}
+
+/// A read of all keys under `prefix`.
+pub fn get_prefix(prefix: &str) -> pb::RangeRequest {
+    pb::RangeRequest {
+        range_end: prefix_end(prefix),
+        ..get(prefix)
     }
 }
 
 /// A read of all keys under `prefix`, sorted by create revision.
 pub fn by_creation(prefix: &str) -> pb::RangeRequest {
     pb::RangeRequest {
-        key: Bytes::copy_from_slice(prefix.as_bytes()),
-        range_end: prefix_end(prefix),
         sort_order: SortOrder::Ascend as i32,
         sort_target: SortTarget::Create as i32,
-        ..Default::default()
+        ..get_prefix(prefix)
     }
 }
 
@@ -53,9 +59,13 @@ pub fn created_before(prefix: &str, revision: i64) -> pb::RangeRequest {
 }
 
 /// A put with `lease`, or without a lease if that is 0.
-pub fn put(key: &str, value: impl Into<Bytes>, lease: i64) -> pb::PutRequest {
+pub fn put(
+    key: &(impl AsRef<[u8]> + ?Sized),
+    value: impl Into<Bytes>,
+    lease: i64,
+) -> pb::PutRequest {
     pb::PutRequest {
-        key: Bytes::copy_from_slice(key.as_bytes()),
+        key: Bytes::copy_from_slice(key.as_ref()),
         value: value.into(),
         lease,
         ..Default::default()
@@ -63,22 +73,56 @@ pub fn put(key: &str, value: impl Into<Bytes>, lease: i64) -> pb::PutRequest {
 }
 
 /// A deletion of one key.
-pub fn delete(key: &str) -> pb::DeleteRangeRequest {
+pub fn delete(key: &(impl AsRef<[u8]> + ?Sized)) -> pb::DeleteRangeRequest {
     pb::DeleteRangeRequest {
-        key: Bytes::copy_from_slice(key.as_bytes()),
+        key: Bytes::copy_from_slice(key.as_ref()),
         ..Default::default()
+    }
+}
+
+/// A deletion of all keys under `prefix`.
+pub fn delete_prefix(prefix: &str) -> pb::DeleteRangeRequest {
+    pb::DeleteRangeRequest {
+        range_end: prefix_end(prefix),
+        ..delete(prefix)
+    }
+}
+
+/// A comparison.
+pub fn compare(
+    key: Bytes,
+    range_end: Bytes,
+    result: CompareResult,
+    union: TargetUnion,
+) -> pb::Compare {
+    let target = match union {
+        TargetUnion::Version(_) => CompareTarget::Version,
+        TargetUnion::CreateRevision(_) => CompareTarget::Create,
+        TargetUnion::ModRevision(_) => CompareTarget::Mod,
+        TargetUnion::Value(_) => CompareTarget::Value,
+        TargetUnion::Lease(_) => CompareTarget::Lease,
+    };
+    pb::Compare {
+        result: result as i32,
+        target: target as i32,
+        key,
+        range_end,
+        target_union: Some(union),
+    }
+}
+
+/// An operation of a transaction.
+pub fn op(request: Op) -> pb::RequestOp {
+    pb::RequestOp {
+        request: Some(request),
     }
 }
 
 /// A comparison that the key was created at `revision`, or is absent if that is 0.
 pub fn created_at(key: &str, revision: i64) -> pb::Compare {
-    pb::Compare {
-        result: CompareResult::Equal as i32,
-        target: CompareTarget::Create as i32,
-        key: Bytes::copy_from_slice(key.as_bytes()),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-        ..Default::default()
-    }
+    let key = Bytes::copy_from_slice(key.as_ref());
+    let union = TargetUnion::CreateRevision(revision);
+    compare(key, Bytes::new(), CompareResult::Equal, union)
 }
 
 /// A transaction.
@@ -87,14 +131,25 @@ pub fn txn<const C: usize, const S: usize, const F: usize>(
     success: [Op; S],
     failure: [Op; F],
 ) -> pb::TxnRequest {
-    let op = |request| pb::RequestOp {
-        request: Some(request),
-    };
     pb::TxnRequest {
         compare: compare.into(),
         success: success.into_iter().map(op).collect(),
         failure: failure.into_iter().map(op).collect(),
     }
+}
+
+/// A transaction without conditions.
+pub fn batch(ops: impl IntoIterator<Item = Op>) -> pb::TxnRequest {
+    pb::TxnRequest {
+        success: ops.into_iter().map(op).collect(),
+        ..Default::default()
+    }
+}
+
+/// A put that takes effect only if the key was created at `revision`, or is absent if that is 0.
+pub fn put_if_created(key: &str, revision: i64, value: String, lease: i64) -> pb::TxnRequest {
+    let put = Op::RequestPut(put(key, value, lease));
+    txn([created_at(key, revision)], [put], [])
 }
 
 /// Returns the results of a transaction's reads, in order.

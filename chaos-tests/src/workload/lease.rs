@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::kv_ops::{delete, get, put, txn};
+use super::kv_ops::{batch, delete, get, put};
 use crate::client::Client;
 use crate::history::{Answer, Nanos, Outcome, nanos};
 use pb::request_op::Request as Op;
@@ -32,9 +32,8 @@ pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
         let mut rng = context.rng(&format!("lease/{number}"));
-        let member = context.any_member(&mut rng);
         let user = User {
-            client: context.client(LEASE, member),
+            client: context.client(LEASE, context.any_member(&mut rng)),
             context: context.clone(),
             number,
             rng,
@@ -98,10 +97,8 @@ impl User {
             }
             self.pause().await;
         }
-        for lease in std::mem::take(&mut self.held) {
-            self.client
-                .call(pb::LeaseRevokeRequest { id: lease.id })
-                .await;
+        for Lease { id, .. } in std::mem::take(&mut self.held) {
+            self.client.call(pb::LeaseRevokeRequest { id }).await;
         }
     }
 
@@ -122,8 +119,7 @@ impl User {
     /// Chooses the member for the next call, usually the current one.
     fn wander(&mut self) {
         if self.rng.random_bool(0.2) {
-            let member = self.context.any_member(&mut self.rng);
-            self.client.move_to(member);
+            self.client.move_to(self.context.any_member(&mut self.rng));
         }
     }
 
@@ -201,8 +197,7 @@ impl User {
             }
             Outcome::Ok(_) => self.forget(lease.id),
             Outcome::Failed(_) | Outcome::Unknown(_) => {
-                let member = self.context.any_member(&mut self.rng);
-                self.client.move_to(member);
+                self.client.move_to(self.context.any_member(&mut self.rng));
                 lease.next = self.context.recorder.now() + nanos(lease.ttl / 10);
                 self.held.push(lease);
             }
@@ -222,17 +217,14 @@ impl User {
             self.held[index].manner = RenewalPolicy::Never;
             return;
         }
-        let lease = self.held.swap_remove(index);
-        self.client
-            .call(pb::LeaseRevokeRequest { id: lease.id })
-            .await;
+        let id = self.held.swap_remove(index).id;
+        self.client.call(pb::LeaseRevokeRequest { id }).await;
         // A renewal at any member must now find the lease gone.
         if self.rng.random_bool(0.5) {
             self.wander();
-            let renewal = pb::LeaseKeepAliveRequest { id: lease.id };
-            self.client.call(renewal).await;
+            self.client.call(pb::LeaseKeepAliveRequest { id }).await;
         }
-        self.forget(lease.id);
+        self.forget(id);
     }
 
     async fn anything(&mut self) {
@@ -259,11 +251,8 @@ impl User {
         let index = self.rng.random_range(0..self.held.len());
         let id = self.held[index].id;
         let keys = self.rng.random_bool(0.5);
-        let outcome = self
-            .client
-            .call(pb::LeaseTimeToLiveRequest { id, keys })
-            .await;
-        if let Outcome::Ok(Answer::LeaseTimeToLive(answer)) = outcome
+        let request = pb::LeaseTimeToLiveRequest { id, keys };
+        if let Outcome::Ok(Answer::LeaseTimeToLive(answer)) = self.client.call(request).await
             && answer.ttl < 0
         {
             self.held.swap_remove(index);
@@ -276,10 +265,8 @@ impl User {
             return;
         };
         if self.rng.random_bool(0.5) {
-            let keys = true;
-            self.client
-                .call(pb::LeaseTimeToLiveRequest { id, keys })
-                .await;
+            let request = pb::LeaseTimeToLiveRequest { id, keys: true };
+            self.client.call(request).await;
         } else {
             self.client.call(pb::LeaseKeepAliveRequest { id }).await;
         }
@@ -341,7 +328,7 @@ impl User {
         let puts = keys
             .each_ref()
             .map(|key| Op::RequestPut(put(key, value.clone(), lease)));
-        if let Outcome::Ok(_) = self.client.call(txn([], puts, [])).await {
+        if let Outcome::Ok(_) = self.client.call(batch(puts)).await {
             self.held[index].keys.extend(keys);
         }
     }

@@ -95,13 +95,11 @@ impl Contended for Lock {
     async fn say(contender: &mut Contender<Self>, _: &Session, held: &Held, _: bool) -> bool {
         let value = format!("{}/{}", held.token, contender.unique());
         let record = put(&format!("{RECORDS}{}", contender.name), value, 0);
+        let line = format!("{}/", contender.line());
         let write = txn(
             [created_at(&held.key, held.token)],
             [Op::RequestPut(record)],
-            [Op::RequestRange(by_creation(&format!(
-                "{}/",
-                contender.line()
-            )))],
+            [Op::RequestRange(by_creation(&line))],
         );
         match contender.client.call(write).await {
             Outcome::Ok(Answer::Txn(answer)) => answer.succeeded,

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Context;
+use super::kv_ops::{delete, put};
 use super::stream::Stream;
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome, Request};
@@ -75,7 +76,10 @@ impl Operator {
     /// Sends a request to a random member.
     async fn anywhere(&mut self, request: impl Into<Request>) -> Option<Answer> {
         let at = self.rng.random_range(0..self.clients.len());
-        answer(self.clients[at].call(request).await)
+        match self.clients[at].call(request).await {
+            Outcome::Ok(answer) => Some(answer),
+            Outcome::Failed(_) | Outcome::Unknown(_) => None,
+        }
     }
 
     /// Returns a random member's current revision.
@@ -98,11 +102,9 @@ impl Operator {
             return;
         }
         let physical = self.rng.random_bool(0.3);
-        self.anywhere(pb::CompactionRequest {
-            revision: revision.max(1),
-            physical,
-        })
-        .await;
+        let revision = revision.max(1);
+        let compaction = pb::CompactionRequest { revision, physical };
+        self.anywhere(compaction).await;
     }
 
     /// Waits for a witness to see `revision`, after which a compaction leaves no gap in the event log.
@@ -115,20 +117,16 @@ impl Operator {
     async fn compact_at_a_deletion(&mut self) {
         let key = Bytes::from(format!("{WORKLOAD}/{}", self.number));
         for _ in 0..2 {
-            let put = self.put(key.clone());
+            let put = self.put(&key);
             if self.anywhere(put).await.is_none() {
                 return;
             }
         }
-        let deletion = pb::DeleteRangeRequest {
-            key: key.clone(),
-            ..Default::default()
-        };
-        let Some(deleted) = self.anywhere(deletion).await else {
+        let Some(deleted) = self.anywhere(delete(&key)).await else {
             return;
         };
         let revision = deleted.header().revision;
-        let put = self.put(key.clone());
+        let put = self.put(&key);
         let Some(last) = self.anywhere(put).await else {
             return;
         };
@@ -146,14 +144,10 @@ impl Operator {
         }
     }
 
-    fn put(&mut self, key: Bytes) -> pb::PutRequest {
+    fn put(&mut self, key: &Bytes) -> pb::PutRequest {
         self.serial += 1;
         let value = format!("{WORKLOAD}/{}/{}", self.number, self.serial);
-        pb::PutRequest {
-            key,
-            value: value.into(),
-            ..Default::default()
-        }
+        put(key, value, 0)
     }
 
     /// Watches a key at `member` from revision `from` until the event at `to`.
@@ -178,11 +172,9 @@ impl Operator {
                         break;
                     }
                 }
-                Ok(None) => break,
-                Err(_) => return,
+                Ok(None) | Err(_) => break,
             }
         }
-        drop(stream);
     }
 
     /// Requests the hash of one revision from every member.
@@ -227,12 +219,5 @@ impl Operator {
         let target_id = others[self.rng.random_range(0..others.len())];
         let request = pb::MoveLeaderRequest { target_id };
         self.clients[leader].call(request).await;
-    }
-}
-
-fn answer(outcome: Outcome) -> Option<Answer> {
-    match outcome {
-        Outcome::Ok(answer) => Some(answer),
-        Outcome::Failed(_) | Outcome::Unknown(_) => None,
     }
 }

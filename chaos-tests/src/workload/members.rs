@@ -273,8 +273,7 @@ impl Operator {
     async fn ask(&mut self, request: impl Into<Request>) -> Outcome {
         let outcome = self.client.call(request).await;
         if !matches!(outcome, Outcome::Ok(_)) || self.rng.random_bool(0.3) {
-            let member = self.context.any_member(&mut self.rng);
-            self.client.move_to(member);
+            self.client.move_to(self.context.any_member(&mut self.rng));
         }
         outcome
     }

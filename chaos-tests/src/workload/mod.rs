@@ -124,13 +124,7 @@ impl Context {
 
     /// A client of `workload` at `member`.
     pub fn client(&self, workload: &'static str, member: Member) -> Client {
-        Client::new(
-            &self.dial,
-            &self.recorder,
-            workload,
-            member,
-            self.call_timeout,
-        )
+        self.client_of_user(workload, member, self.dial.user_of(workload))
     }
 
     /// A client of `workload` at `member` that authenticates as `user`.
@@ -147,6 +141,15 @@ impl Context {
     /// Returns whether the workload must stop.
     pub fn stopped(&self) -> bool {
         *self.stop.borrow()
+    }
+
+    /// Completes when the workload must stop.
+    pub fn until_stopped(&self) -> impl Future<Output = ()> + use<> {
+        let mut stop = self.stop.clone();
+        async move {
+            // An error means that the run was dropped, which also stops the workload.
+            let _ = stop.wait_for(|stop| *stop).await;
+        }
     }
 
     /// Sleeps for a random pause, or until the workload must stop.

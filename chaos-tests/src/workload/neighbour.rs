@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use futures_util::future::join_all;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pb::compare::{CompareResult, TargetUnion};
 use pb::request_op::Request as Op;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -61,9 +61,8 @@ pub async fn run(context: Context, clients: u32) {
     };
     let holders = join_all((0..clients).map(|number| hold(holding.clone(), number)));
     let noise = async {
-        let mut stop = context.stop.clone();
         let overtime = async {
-            let _ = stop.wait_for(|stop| *stop).await;
+            context.until_stopped().await;
             sleep(OVERTIME).await;
         };
         tokio::select! {
@@ -82,7 +81,7 @@ async fn hold(mut context: Context, number: u32) {
     let mut client = context.client(LEASE, u64::from(number) % context.members + 1);
     let seconds = TTL.as_secs().cast_signed();
     while !context.stopped() {
-        let session = Session::open(&context, &mut client, LEASE, seconds, &mut rng).await;
+        let session = Session::open(&context, &mut client, seconds, &mut rng).await;
         if let Some(session) = session {
             let key = format!("{LEASE}/holder/{:x}", session.lease());
             client
@@ -145,12 +144,10 @@ async fn make_noise(context: &Context) {
 
 /// Returns a transaction that compares all values in the range `compares` times, and deletes the range if `delete`.
 fn heavy_request(context: &Context, compares: u32, delete: bool) -> pb::TxnRequest {
-    let differs_from = |number: u32| pb::Compare {
-        result: CompareResult::NotEqual.into(),
-        target: CompareTarget::Value.into(),
-        key: PREFIX.into(),
-        range_end: kv_ops::prefix_end(PREFIX),
-        target_union: Some(TargetUnion::Value(number.to_string().into())),
+    let differs_from = |number: u32| {
+        let value = TargetUnion::Value(number.to_string().into());
+        let end = kv_ops::prefix_end(PREFIX);
+        kv_ops::compare(PREFIX.into(), end, CompareResult::NotEqual, value)
     };
     let compares: Vec<_> = (1..compares).map(differs_from).collect();
     let nested = compares.chunks(COMPARES_NESTED).map(|compare| {
@@ -162,19 +159,16 @@ fn heavy_request(context: &Context, compares: u32, delete: bool) -> pb::TxnReque
     // Without a write, the transaction would bypass the Raft log.
     let write = match delete {
         true => Op::RequestDeleteRange(pb::DeleteRangeRequest {
-            key: PREFIX.into(),
-            range_end: kv_ops::prefix_end(PREFIX),
             prev_kv: true,
+            ..kv_ops::delete_prefix(PREFIX)
         }),
         false => {
             let value = format!("{PREFIX}{}", context.recorder.now());
             Op::RequestPut(kv_ops::put(NEIGHBOUR, value, 0))
         }
     };
-    let ops = nested.chain([write]).map(Some);
     pb::TxnRequest {
         compare: vec![differs_from(0)],
-        success: ops.map(|request| pb::RequestOp { request }).collect(),
-        failure: Vec::new(),
+        ..kv_ops::batch(nested.chain([write]))
     }
 }

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::Context;
+use super::kv_ops::{get_prefix, put};
 use super::watch::prefix;
 use crate::client::Connection;
 use crate::history::Member;
@@ -100,8 +101,9 @@ impl Overload {
         value.into()
     }
 
-    /// Opens a separate connection.
-    fn channel(&self, member: Member) -> Connection {
+    /// Opens a separate connection to a random member.
+    fn channel(&mut self) -> Connection {
+        let member = self.member();
         let dial = &self.context.dial;
         dial.channel(member, dial.user_of(WORKLOAD))
     }
@@ -118,20 +120,14 @@ impl Overload {
             let member = self.member();
             let mut client = self.context.client(WORKLOAD, member);
             let values: Vec<Bytes> = (0..writes).map(|_| self.value(0)).collect();
-            let key = Bytes::from(format!("{PREFIX}{}/{writer}", self.number));
+            let key = format!("{PREFIX}{}/{writer}", self.number);
             let context = self.context.clone();
             tasks.spawn(async move {
                 for value in values {
                     if context.stopped() {
                         return;
                     }
-                    let key = key.clone();
-                    let put = pb::PutRequest {
-                        key,
-                        value,
-                        ..Default::default()
-                    };
-                    client.call(put).await;
+                    client.call(put(&key, value, 0)).await;
                 }
             });
         }
@@ -152,26 +148,18 @@ impl Overload {
     async fn put_large(&mut self, member: Member, bytes: usize) {
         let value = self.value(bytes);
         let mut client = self.context.client(WORKLOAD, member);
-        let put = pb::PutRequest {
-            key: Bytes::from(format!("{PREFIX}large/{}", self.serial)),
-            value,
-            ..Default::default()
-        };
-        client.call(put).await;
+        let key = format!("{PREFIX}large/{}", self.serial);
+        client.call(put(&key, value, 0)).await;
     }
 
     /// Reads all keys from many clients concurrently.
     async fn read_everything(&mut self) {
-        let (key, range_end) = prefix(PREFIX);
         let mut tasks = JoinSet::new();
         for _ in 0..READERS {
-            let member = self.member();
-            let channel = self.channel(member);
+            let channel = self.channel();
             let request = pb::RangeRequest {
-                key: key.clone(),
-                range_end: range_end.clone(),
                 serializable: self.rng.random(),
-                ..Default::default()
+                ..get_prefix(PREFIX)
             };
             let call_timeout = self.context.call_timeout;
             tasks.spawn(async move {
@@ -195,8 +183,7 @@ impl Overload {
         };
         let mut tasks = JoinSet::new();
         for _ in 0..IDLERS {
-            let member = self.member();
-            let channel = self.channel(member);
+            let channel = self.channel();
             let create = create.clone();
             let mut context = self.context.clone();
             tasks.spawn(async move {

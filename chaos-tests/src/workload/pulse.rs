@@ -126,10 +126,8 @@ async fn lease(context: &Context, member: Member) -> Option<i64> {
 /// Starts a call on an idle caller after each pause. When the workload must stop, continues until one call succeeds, to record
 /// when service resumed, and cancels the others.
 async fn beat(context: Context, first: Caller) {
-    let mut stop = context.stop.clone();
     let mut over = pin!(async {
-        // An error means that the run was dropped.
-        let _ = stop.wait_for(|stop| *stop).await;
+        context.until_stopped().await;
         tokio::time::sleep(TIMEOUT).await;
     });
     let mut beats = tokio::time::interval(context.pause.max(Duration::from_millis(1)));

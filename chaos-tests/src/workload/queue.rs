@@ -18,8 +18,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Context;
-use super::generator::compare;
-use super::kv_ops::{by_creation, created_at, delete, prefix_end, put, ranges, txn};
+use super::kv_ops::{
+    batch, by_creation, compare, created_at, delete, prefix_end, put, put_if_created, ranges, txn,
+};
 use super::session::Session;
 use super::wait_queue::{Behavior, Held, RETRY_DELAY};
 use crate::client::Client;
@@ -46,9 +47,8 @@ pub async fn run(context: Context, clients: u32) {
     let producing = Arc::new(());
     for number in 0..clients {
         let mut rng = context.rng(&format!("queue/{number}"));
-        let member = context.any_member(&mut rng);
         let part = Actor {
-            client: context.client(QUEUE, member),
+            client: context.client(QUEUE, context.any_member(&mut rng)),
             context: context.clone(),
             queue: format!("q{}", number % queues),
             number,
@@ -108,8 +108,7 @@ impl Actor {
     }
 
     async fn go_elsewhere(&mut self) {
-        let member = self.context.any_member(&mut self.rng);
-        self.client.move_to(member);
+        self.client.move_to(self.context.any_member(&mut self.rng));
         tokio::time::sleep(RETRY_DELAY).await;
     }
 
@@ -153,13 +152,8 @@ impl Actor {
         let id = self.unique();
         let priority = self.rng.random_range(0..4);
         let key = format!("{}{priority:05}/{id}", self.jobs());
-        let enqueue = txn(
-            [created_at(&key, 0)],
-            [Op::RequestPut(put(&key, id, 0))],
-            [],
-        );
         // An indeterminate enqueue is not retried, since that could duplicate the job.
-        self.client.call(enqueue).await;
+        self.client.call(put_if_created(&key, 0, id, 0)).await;
         self.pause().await;
     }
 
@@ -173,13 +167,7 @@ impl Actor {
                 }
             }
             let seconds = self.rng.random_range(1..=3);
-            let session = Session::open(
-                &self.context,
-                &mut self.client,
-                QUEUE,
-                seconds,
-                &mut self.rng,
-            );
+            let session = Session::open(&self.context, &mut self.client, seconds, &mut self.rng);
             match session.await {
                 Some(session) => {
                     if self.work_with(session, end).await {
@@ -225,13 +213,9 @@ impl Actor {
             };
             match manner {
                 // There is no wait queue to abandon.
-                Behavior::Orderly | Behavior::Outlived => {
-                    if !self.finish(&session, &job, &held, true).await {
-                        break;
-                    }
-                }
-                Behavior::WalksAway => {
-                    if !self.finish(&session, &job, &held, false).await {
+                Behavior::Orderly | Behavior::Outlived | Behavior::WalksAway => {
+                    let is_acked = manner != Behavior::WalksAway;
+                    if !self.finish(&session, &job, &held, is_acked).await {
                         break;
                     }
                 }
@@ -258,17 +242,11 @@ impl Actor {
 
     /// Returns the best available job and the revision of the read, or the number of jobs if none is available.
     async fn best(&mut self) -> Result<(Option<Job>, i64), ()> {
-        let look = txn(
-            [],
-            [
-                Op::RequestRange(by_creation(&self.jobs())),
-                Op::RequestRange(pb::RangeRequest {
-                    keys_only: true,
-                    ..by_creation(&self.claims())
-                }),
-            ],
-            [],
-        );
+        let claims = pb::RangeRequest {
+            keys_only: true,
+            ..by_creation(&self.claims())
+        };
+        let look = batch([by_creation(&self.jobs()), claims].map(Op::RequestRange));
         let Outcome::Ok(Answer::Txn(looked)) = self.client.call(look).await else {
             return Err(());
         };
@@ -359,8 +337,7 @@ impl Actor {
     }
 
     fn ended(&self, session: &Session, job: &Job, held: &Held, until: Nanos, end: HoldEnd) {
-        let who = (QUEUE, &self.client);
         let what = (job.name.as_str(), session.lease());
-        held.ended(&self.context, who, what, until, end);
+        held.ended(&self.context, &self.client, what, until, end);
     }
 }

@@ -30,7 +30,6 @@ impl Session {
     pub async fn open(
         context: &Context,
         client: &mut Client,
-        workload: &'static str,
         seconds: i64,
         rng: &mut SmallRng,
     ) -> Option<Self> {
@@ -51,7 +50,7 @@ impl Session {
         let (deadline, deadline_seen) = watch::channel(sent.saturating_add(nanos(ttl)));
         let (renewing, renewing_seen) = watch::channel(true);
         let renewer = Renewer {
-            client: context.client(workload, context.any_member(rng)),
+            client: context.client(client.workload(), context.any_member(rng)),
             members: context.members,
             recorder: context.recorder.clone(),
             lease: granted.id,

@@ -92,20 +92,19 @@ impl Stream {
         create: pb::WatchCreateRequest,
     ) -> Result<Self, Status> {
         let client = context.client(workload, member);
-        Self::open_on(context, workload, &client, watcher, create).await
+        Self::open_on(context, &client, watcher, create).await
     }
 
     /// Opens a stream on the connection of `client`.
     pub async fn open_on(
         context: &Context,
-        workload: &'static str,
         client: &Client,
         watcher: u32,
         create: pb::WatchCreateRequest,
     ) -> Result<Self, Status> {
         let journal = Journal {
             recorder: context.recorder.clone(),
-            workload,
+            workload: client.workload(),
             user: client.user().to_owned(),
             member: client.member(),
         };

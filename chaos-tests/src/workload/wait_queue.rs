@@ -75,13 +75,13 @@ impl Held {
     pub fn ended(
         &self,
         context: &Context,
-        (workload, client): (&'static str, &Client),
+        client: &Client,
         (name, lease): (&str, i64),
         until: Nanos,
         end: HoldEnd,
     ) {
         context.recorder.add(Record::Hold(Hold {
-            workload: workload.to_owned(),
+            workload: client.workload().to_owned(),
             client: client.number(),
             name: name.to_owned(),
             key: self.key.clone(),

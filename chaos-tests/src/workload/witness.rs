@@ -157,18 +157,13 @@ async fn follow(
         let call_timeout = context.call_timeout * if asked { 2 } else { 1 };
         let received = tokio::select! {
             biased;
-            _ = stop.wait_for(|stop| *stop) => {
-                drop(stream);
-                return;
-            }
+            _ = stop.wait_for(|stop| *stop) => return,
             received = stream.receive_within(call_timeout) => received,
         };
         match received {
             Ok(Some((_, response))) => {
                 asked = false;
-                if response.compact_revision > *next {
-                    *next = response.compact_revision;
-                }
+                *next = response.compact_revision.max(*next);
                 if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref())
                     && last.mod_revision >= *next
                 {

@@ -76,10 +76,8 @@ impl Command {
 
 /// Returns `bin`, or else the default server.
 fn server(bin: Option<PathBuf>) -> Result<PathBuf> {
-    match bin {
-        Some(server) => Ok(server),
-        None => episode::default_server().map_err(anyhow::Error::msg),
-    }
+    bin.map_or_else(episode::default_server, Ok)
+        .map_err(anyhow::Error::msg)
 }
 
 /// Prints the verdict of a run and the path of its report.

@@ -34,10 +34,7 @@ pub struct Mutants {
 impl Mutants {
     /// Builds the server with mutants, unless one is given, and tests whether each mutant is caught.
     pub fn run(mut self) -> Result<Outcome> {
-        let bin = match self.common.bin.take() {
-            Some(bin) => bin,
-            None => build()?,
-        };
+        let bin = self.common.bin.take().map_or_else(build, Ok)?;
         self.common.bin = Some(bin.clone());
         let mut runner = MutantRunner {
             series: Series::begin(self.common, "mutants")?,

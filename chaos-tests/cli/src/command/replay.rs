@@ -53,12 +53,6 @@ impl Replay {
 
 /// Returns the first unused path of `name-1`, `name-2`, … next to a file.
 fn free(beside: &Path, name: &str) -> PathBuf {
-    let mut directory = beside.with_file_name(format!("{name}-1"));
-    for number in 2.. {
-        if !directory.exists() {
-            break;
-        }
-        directory = beside.with_file_name(format!("{name}-{number}"));
-    }
-    directory
+    let mut paths = (1..=u32::MAX).map(|number| beside.with_file_name(format!("{name}-{number}")));
+    paths.find(|path| !path.exists()).unwrap_or_default()
 }

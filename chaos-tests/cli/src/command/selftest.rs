@@ -24,16 +24,9 @@ impl Selftest {
                 mutation.name.contains(&self.only) || mutation.checker.contains(&self.only)
             })
             .collect();
-        let checker = mutations
-            .iter()
-            .map(|m| m.checker.len())
-            .max()
-            .unwrap_or_default();
-        let name = mutations
-            .iter()
-            .map(|m| m.name.chars().count())
-            .max()
-            .unwrap_or_default();
+        let checkers = mutations.iter().map(|m| m.checker.len());
+        let names = mutations.iter().map(|m| m.name.chars().count());
+        let (checker, name) = (checkers.max().unwrap_or(0), names.max().unwrap_or(0));
         println!(
             "{:checker$}  {:name$}  correct  caught  missed   skipped",
             "checker", "mutation"

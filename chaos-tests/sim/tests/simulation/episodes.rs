@@ -6,16 +6,10 @@ use chaos_tests::plan::{DiskKind, Fault, Load, Plan, PlannedFault, Server, Targe
 use chaos_tests::verdict::Outcome;
 
 fn plan(seed: u64, workloads: &[Workload], faults: &[(u64, u64, Fault)]) -> Plan {
-    let loads = workloads.iter().map(|workload| Load {
-        workload: *workload,
-        clients: 2,
-        pause_ms: 60,
-    });
-    let faults = faults.iter().map(|(at_ms, hold_ms, fault)| PlannedFault {
-        at_ms: *at_ms,
-        hold_ms: *hold_ms,
-        fault: fault.clone(),
-    });
+    let loads = workloads.iter().map(|workload| Load::new(*workload, 2, 60));
+    let faults = faults
+        .iter()
+        .map(|(at_ms, hold_ms, fault)| PlannedFault::new(*at_ms, *hold_ms, fault.clone()));
     Plan {
         name: "a test".into(),
         seed,

@@ -15,11 +15,7 @@ fn run(seed: u64, workload: Workload, duration_ms: u64, faults: Vec<(u64, Fault)
             ..Server::default()
         },
         duration_ms,
-        workloads: vec![Load {
-            workload,
-            clients: 6,
-            pause_ms: 5,
-        }],
+        workloads: vec![Load::new(workload, 6, 5)],
         faults: sequential(1000, 500, faults),
         gates: Vec::new(),
     };

@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb as pb;
 use rand::seq::SliceRandom;
 
 use super::process::{kill_all, restart_stopped};
-use super::{Abort, Injection, idle, names};
+use super::{FaultResult, Injection, Nemesis, idle, names};
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome};
 use crate::plan::Target;
@@ -23,7 +23,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a defragmentation.
 const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn compact(injection: &mut Injection, behind: i64) -> Result<(), Abort> {
+pub(super) async fn compact(injection: &mut Injection, behind: i64) -> FaultResult {
     let mut order = injection.everybody();
     order.shuffle(&mut injection.rng);
     injection.installing();
@@ -43,12 +43,8 @@ pub(super) async fn compact(injection: &mut Injection, behind: i64) -> Result<()
         if revision < 2 {
             return idle("there is no history to forget yet");
         }
-        if !injection
-            .nemesis
-            .witnessed
-            .has(revision, CALL_TIMEOUT)
-            .await
-        {
+        let witnessed = &injection.nemesis.witnessed;
+        if !witnessed.has(revision, CALL_TIMEOUT).await {
             return idle("no witness has seen what would be forgotten");
         }
         let request = pb::CompactionRequest {
@@ -61,14 +57,12 @@ pub(super) async fn compact(injection: &mut Injection, behind: i64) -> Result<()
             Outcome::Failed(error) => return idle(error.message),
             Outcome::Unknown(_) => continue,
         }
-        injection.healing();
-        injection.healed("there is nothing to take back");
-        return Ok(());
+        return nothing_to_heal(injection);
     }
     idle("no member answers")
 }
 
-pub(super) async fn defragment(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn defragment(injection: &mut Injection, target: Target) -> FaultResult {
     let targets = injection.aim(target).await?;
     injection.installing();
     let mut done = Vec::new();
@@ -83,12 +77,10 @@ pub(super) async fn defragment(injection: &mut Injection, target: Target) -> Res
         return idle("no target answers");
     }
     injection.proved(format!("done by {}", names(&done)));
-    injection.healing();
-    injection.healed("there is nothing to take back");
-    Ok(())
+    nothing_to_heal(injection)
 }
 
-pub(super) async fn backup(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn backup(injection: &mut Injection, target: Target) -> FaultResult {
     let targets = injection.aim(target).await?;
     injection.installing();
     let mut done = Vec::new();
@@ -106,12 +98,10 @@ pub(super) async fn backup(injection: &mut Injection, target: Target) -> Result<
         return idle("no target sent a backup");
     }
     injection.proved(format!("downloaded {}", done.join(", ")));
-    injection.healing();
-    injection.healed("there is nothing to take back");
-    Ok(())
+    nothing_to_heal(injection)
 }
 
-pub(super) async fn move_leader(injection: &mut Injection) -> Result<(), Abort> {
+pub(super) async fn move_leader(injection: &mut Injection) -> FaultResult {
     let (leader, successor) = leader_and_successor(injection).await?;
     injection.members = vec![leader, successor];
     injection.installing();
@@ -128,12 +118,10 @@ pub(super) async fn move_leader(injection: &mut Injection) -> Result<(), Abort> 
     let text = format!("m{leader} handed leadership to m{successor}; {leads} leads now");
     // Other faults may prevent an immediate election, so any loss of leadership counts.
     injection.proved_if(now != Some(leader), text);
-    injection.healing();
-    injection.healed("there is nothing to take back");
-    Ok(())
+    nothing_to_heal(injection)
 }
 
-pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> Result<(), Abort> {
+pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> FaultResult {
     let (leader, successor) = leader_and_successor(injection).await?;
     injection.members = vec![successor];
     let nodes = injection.claim(&[successor])?;
@@ -149,13 +137,18 @@ pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> Result<(),
     ));
     injection.hold().await;
     injection.healing();
-    let text = restart_stopped(&nodes).await?;
-    injection.healed(text);
+    injection.healed(restart_stopped(&nodes).await?);
+    Ok(())
+}
+
+fn nothing_to_heal(injection: &Injection) -> FaultResult {
+    injection.healing();
+    injection.healed("there is nothing to take back");
     Ok(())
 }
 
 /// Returns the leader and a random other member.
-async fn leader_and_successor(injection: &mut Injection) -> Result<(Member, Member), Abort> {
+async fn leader_and_successor(injection: &mut Injection) -> FaultResult<(Member, Member)> {
     let leader = injection.aim(Target::Leader).await?[0];
     let mut others = injection.everybody();
     others.retain(|member| *member != leader);
@@ -170,7 +163,7 @@ async fn leader_and_successor(injection: &mut Injection) -> Result<(Member, Memb
 async fn request_to_lead(
     injection: &Injection,
     successor: Member,
-) -> Result<pb::MoveLeaderRequest, Abort> {
+) -> FaultResult<pb::MoveLeaderRequest> {
     let asked = client(injection, successor)
         .call(pb::StatusRequest::default())
         .await;
@@ -183,11 +176,6 @@ async fn request_to_lead(
 }
 
 fn client(injection: &Injection, member: Member) -> Client {
-    Client::new(
-        &injection.nemesis.dial,
-        &injection.nemesis.recorder,
-        NEMESIS,
-        member,
-        CALL_TIMEOUT,
-    )
+    let Nemesis { dial, recorder, .. } = &*injection.nemesis;
+    Client::new(dial, recorder, NEMESIS, member, CALL_TIMEOUT)
 }

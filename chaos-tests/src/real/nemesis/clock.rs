@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context;
 use tokio::time::Instant;
 
-use super::{Abort, Injection, skip};
+use super::{Abort, FaultResult, Injection};
 use crate::plan::Target;
 use crate::real::clock::{self, Clock, RIGHT};
 use crate::real::http;
@@ -27,11 +27,7 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a clock is observed to measure its rate.
 const RATE_WINDOW: Duration = Duration::from_millis(1500);
 
-pub(super) async fn jump(
-    injection: &mut Injection,
-    target: Target,
-    seconds: i64,
-) -> Result<(), Abort> {
+pub(super) async fn jump(injection: &mut Injection, target: Target, seconds: i64) -> FaultResult {
     let nodes = injection.take(target).await?;
     let clocks = clocks(&nodes)?;
     injection.installing();
@@ -54,7 +50,7 @@ pub(super) async fn strobe(
     target: Target,
     ms: i64,
     period_ms: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let nodes = injection.take(target).await?;
     let clocks = clocks(&nodes)?;
     injection.installing();
@@ -79,11 +75,7 @@ pub(super) async fn strobe(
     set_right(injection, &nodes, &clocks).await
 }
 
-pub(super) async fn rate(
-    injection: &mut Injection,
-    target: Target,
-    percent: u32,
-) -> Result<(), Abort> {
+pub(super) async fn rate(injection: &mut Injection, target: Target, percent: u32) -> FaultResult {
     let nodes = injection.take(target).await?;
     let clocks = clocks(&nodes)?;
     injection.installing();
@@ -116,7 +108,7 @@ async fn set_right(
     injection: &mut Injection,
     nodes: &[Arc<Node>],
     clocks: &[&Clock],
-) -> Result<(), Abort> {
+) -> FaultResult {
     injection.healing();
     for clock in clocks {
         clock.set(RIGHT)?;
@@ -131,20 +123,14 @@ async fn set_right(
 }
 
 /// The clocks of members.
-fn clocks(nodes: &[Arc<Node>]) -> Result<Vec<&Clock>, Abort> {
-    let mut clocks = Vec::new();
-    for node in nodes {
-        match &node.clock {
-            Some(clock) => clocks.push(clock),
-            None => {
-                let reason = clock::missing(node.server());
-                return skip(
-                    reason.unwrap_or_else(|| "members have no clocks of their own".into()),
-                );
-            }
-        }
-    }
-    Ok(clocks)
+fn clocks(nodes: &[Arc<Node>]) -> FaultResult<Vec<&Clock>> {
+    let clocks = nodes.iter().map(|node| {
+        node.clock.as_ref().ok_or_else(|| {
+            let reason = clock::missing(node.server());
+            Abort::Skipped(reason.unwrap_or_else(|| "members have no clocks of their own".into()))
+        })
+    });
+    clocks.collect()
 }
 
 /// Measures the offset of each member's clock, waiting for members that another fault has killed.

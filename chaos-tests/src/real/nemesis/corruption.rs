@@ -16,7 +16,7 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
 use super::process::{kill_all, restart_stopped};
-use super::{Abort, Injection, NetworkFaultGuard, idle, need, parties, skip};
+use super::{FaultResult, Injection, NetworkFaultGuard, idle, need, parties, skip};
 use crate::check::faults::REFUSED;
 use crate::plan::{FileKind, Target};
 use crate::real::address::Party;
@@ -48,7 +48,7 @@ pub(super) async fn files(
     target: Target,
     kind: FileKind,
     harm: Corruption,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let nodes = take_minority(injection, target).await?;
     let needed = if matches!(harm, Corruption::Swap) {
         2
@@ -114,7 +114,7 @@ pub(super) async fn files(
     Ok(())
 }
 
-pub(super) async fn roll_back(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn roll_back(injection: &mut Injection, target: Target) -> FaultResult {
     let nodes = take_minority(injection, target).await?;
     injection.installing();
     kill_all(&nodes).await;
@@ -213,7 +213,7 @@ fn used(bytes: &[u8]) -> usize {
 }
 
 /// Claims the target, which must be a minority.
-async fn take_minority(injection: &mut Injection, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
+async fn take_minority(injection: &mut Injection, target: Target) -> FaultResult<Vec<Arc<Node>>> {
     need("cp")?;
     need("nft")?;
     let nodes = injection.take(target).await?;

@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use tokio::sync::oneshot;
 
 use super::process::{kill_all, restart_stopped, settle};
-use super::{Abort, Injection, need, skip};
+use super::{FaultResult, Injection, need, skip};
 use crate::plan::{DiskKind, Target};
 use crate::real::disk::{self, Disk};
 use crate::real::node::Node;
@@ -25,7 +25,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A write that takes longer than this counts as hung.
 const HANG_THRESHOLD: Duration = Duration::from_millis(300);
 
-pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> FaultResult {
     need("xfs_io")?;
     let nodes = injection.take(target).await?;
     let disks = disks(injection, &nodes)?;
@@ -55,12 +55,11 @@ pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> Resu
     injection.hold().await;
     injection.healing();
     drop(excuses);
-    let text = restart_stopped(&nodes).await?;
-    injection.healed(text);
+    injection.healed(restart_stopped(&nodes).await?);
     Ok(())
 }
 
-pub(super) async fn full(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn full(injection: &mut Injection, target: Target) -> FaultResult {
     let nodes = injection.take(target).await?;
     let disks = disks(injection, &nodes)?;
     injection.installing();
@@ -85,7 +84,7 @@ pub(super) async fn full(injection: &mut Injection, target: Target) -> Result<()
     Ok(())
 }
 
-pub(super) async fn hang(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn hang(injection: &mut Injection, target: Target) -> FaultResult {
     need("fsfreeze")?;
     let nodes = injection.take(target).await?;
     let disks = disks(injection, &nodes)?;
@@ -107,7 +106,7 @@ pub(super) async fn hang(injection: &mut Injection, target: Target) -> Result<()
     Ok(())
 }
 
-pub(super) async fn read_only(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn read_only(injection: &mut Injection, target: Target) -> FaultResult {
     need("e2fsck")?;
     let nodes = injection.take(target).await?;
     let disks = disks(injection, &nodes)?;
@@ -141,7 +140,7 @@ pub(super) async fn read_only(injection: &mut Injection, target: Target) -> Resu
 }
 
 /// Returns the members' private disks, or skips the fault.
-fn disks<'a>(injection: &Injection, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Disk>, Abort> {
+fn disks<'a>(injection: &Injection, nodes: &'a [Arc<Node>]) -> FaultResult<Vec<&'a Disk>> {
     let disks: Vec<&Disk> = nodes.iter().filter_map(|node| node.disk.as_ref()).collect();
     if disks.len() < nodes.len() {
         let sandbox = injection.cluster().sandbox();

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::process::restart_stopped;
-use super::{Abort, Injection, idle, skip};
+use super::{FaultResult, Injection, idle, skip};
 use crate::plan::{PointAction, Target};
 use crate::real::http;
 use crate::real::node::Node;
@@ -39,7 +39,7 @@ pub(super) async fn point(
     target: Target,
     point: &str,
     action: PointAction,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let nodes = injection.take(target).await?;
     let mut before = Vec::new();
     for node in &nodes {
@@ -180,15 +180,8 @@ mod tests {
         assert!(node.ended(REACH_TIMEOUT).await);
         assert!(!node.ended_as_expected());
         let steps = recorder.history().members;
-        let blamed = |event: &MemberEvent| {
-            matches!(
-                event,
-                MemberEvent::Ended {
-                    expected: false,
-                    ..
-                }
-            )
-        };
+        let blamed =
+            |event: &MemberEvent| matches!(event, MemberEvent::Ended { expected, .. } if !expected);
         assert!(steps.iter().any(|step| blamed(&step.event)));
     }
 }

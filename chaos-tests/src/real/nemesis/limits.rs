@@ -10,7 +10,7 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::net::TcpStream;
 
 use super::process::{restart_stopped, settle};
-use super::{Abort, Injection, skip};
+use super::{FaultResult, Injection, skip};
 use crate::plan::Target;
 use crate::real::address::Party;
 use crate::real::cgroup::{Cgroup, ENTER};
@@ -22,11 +22,7 @@ use crate::real::wait::{POLL_INTERVAL, until};
 /// Time that a limit gets to show an effect.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn cpu(
-    injection: &mut Injection,
-    target: Target,
-    percent: u32,
-) -> Result<(), Abort> {
+pub(super) async fn cpu(injection: &mut Injection, target: Target, percent: u32) -> FaultResult {
     let nodes = injection.take(target).await?;
     let groups = groups(&nodes)?;
     injection.installing();
@@ -56,7 +52,7 @@ pub(super) async fn memory(
     injection: &mut Injection,
     target: Target,
     spare_mib: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let nodes = injection.take(target).await?;
     let groups = groups(&nodes)?;
     injection.installing();
@@ -94,7 +90,7 @@ pub(super) async fn descriptors(
     injection: &mut Injection,
     target: Target,
     spare: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let nodes = injection.take(target).await?;
     injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
@@ -146,7 +142,7 @@ pub(super) async fn leak_connections(
     injection: &mut Injection,
     target: Target,
     count: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let members = injection.aim(target).await?;
     injection.installing();
     let mut connections = Vec::new();
@@ -201,7 +197,7 @@ async fn run_inside(group: &Cgroup, script: &str, arguments: &[&str]) -> anyhow:
 }
 
 /// The control groups of members.
-fn groups(nodes: &[Arc<Node>]) -> Result<Vec<&Cgroup>, Abort> {
+fn groups(nodes: &[Arc<Node>]) -> FaultResult<Vec<&Cgroup>> {
     match nodes.iter().map(|node| node.group()).collect() {
         Some(groups) => Ok(groups),
         None => skip("members have no control groups here"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Abort, Injection, NetworkFaultGuard, idle, need, parties, skip};
+use super::{Abort, FaultResult, Injection, NetworkFaultGuard, idle, need, parties, skip};
 use crate::history::Member;
 use crate::plan::Target;
 use crate::real::address::Party;
@@ -20,7 +20,7 @@ use crate::seed;
 /// Time that a healed link may take to return to normal.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) -> Result<(), Abort> {
+pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) -> FaultResult {
     need("iptables")?;
     let (delay, jitter) = (Duration::from_millis(ms), Duration::from_millis(jitter_ms));
     let (from, to) = ends(injection)?;
@@ -71,7 +71,7 @@ pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) ->
     Ok(())
 }
 
-pub(super) async fn loss(injection: &mut Injection, percent: u32) -> Result<(), Abort> {
+pub(super) async fn loss(injection: &mut Injection, percent: u32) -> FaultResult {
     need("nft")?;
     let (from, to) = ends(injection)?;
     let everybody = parties(&injection.everybody());
@@ -100,7 +100,7 @@ pub(super) async fn loss(injection: &mut Injection, percent: u32) -> Result<(), 
     Ok(())
 }
 
-pub(super) async fn repeat(injection: &mut Injection, percent: u32) -> Result<(), Abort> {
+pub(super) async fn repeat(injection: &mut Injection, percent: u32) -> FaultResult {
     need("nft")?;
     let (from, to) = ends(injection)?;
     let network = injection.on_the_network();
@@ -145,11 +145,7 @@ pub(super) async fn repeat(injection: &mut Injection, percent: u32) -> Result<()
     Ok(())
 }
 
-pub(super) async fn slow(
-    injection: &mut Injection,
-    target: Target,
-    kbit: u64,
-) -> Result<(), Abort> {
+pub(super) async fn slow(injection: &mut Injection, target: Target, kbit: u64) -> FaultResult {
     need("tc")?;
     let targets = injection.aim(target).await?;
     {
@@ -213,7 +209,7 @@ pub(super) async fn slow(
     Ok(())
 }
 
-pub(super) async fn reset(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn reset(injection: &mut Injection, target: Target) -> FaultResult {
     need("ss")?;
     let targets = injection.aim(target).await?;
     injection.installing();
@@ -255,7 +251,7 @@ async fn connections(member: u64, reset: bool) -> anyhow::Result<usize> {
 }
 
 /// Returns two members whose link represents all links.
-fn ends(injection: &mut Injection) -> Result<(Party, Party), Abort> {
+fn ends(injection: &mut Injection) -> FaultResult<(Party, Party)> {
     injection.members = injection.everybody();
     match injection.members[..] {
         [first, second, ..] => Ok((Party::Member(first), Party::Member(second))),
@@ -298,7 +294,7 @@ async fn recovered(
     to: Party,
     burst: Burst,
     well: impl Fn(&ProbeResult) -> bool,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let began = Instant::now();
     loop {
         let (seen, disturbed) = observe(network, from, to, burst).await?;

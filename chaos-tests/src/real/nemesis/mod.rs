@@ -112,6 +112,9 @@ impl Nemesis {
     }
 }
 
+/// The result of a fault, or of one of its steps.
+type FaultResult<T = ()> = Result<T, Abort>;
+
 /// Why a fault was abandoned.
 #[derive(Debug)]
 enum Abort {
@@ -135,16 +138,16 @@ impl From<std::io::Error> for Abort {
     }
 }
 
-fn skip<T>(reason: impl Into<String>) -> Result<T, Abort> {
+fn skip<T>(reason: impl Into<String>) -> FaultResult<T> {
     Err(Abort::Skipped(reason.into()))
 }
 
-fn idle<T>(reason: impl Into<String>) -> Result<T, Abort> {
+fn idle<T>(reason: impl Into<String>) -> FaultResult<T> {
     Err(Abort::Idle(reason.into()))
 }
 
 /// Skips the fault where the host lacks a program.
-fn need(program: &str) -> Result<(), Abort> {
+fn need(program: &str) -> FaultResult {
     super::host::program(program)
         .map(|_| ())
         .map_err(Abort::Skipped)
@@ -164,7 +167,7 @@ struct Injection {
 }
 
 impl Injection {
-    async fn play(&mut self, fault: Fault) -> Result<(), Abort> {
+    async fn play(&mut self, fault: Fault) -> FaultResult {
         match fault {
             Fault::Isolate { target } => partition::isolate(self, target).await,
             Fault::OneWay { target, inbound } => partition::one_way(self, target, inbound).await,
@@ -317,7 +320,7 @@ impl Injection {
     }
 
     /// Resolves a target to members.
-    async fn aim(&mut self, target: Target) -> Result<Vec<Member>, Abort> {
+    async fn aim(&mut self, target: Target) -> FaultResult<Vec<Member>> {
         let mut all = self.everybody();
         let minority = (all.len() - 1) / 2;
         all.shuffle(&mut self.rng);
@@ -349,7 +352,7 @@ impl Injection {
     }
 
     /// Resolves a target, and claims its members' processes and files until this fault ends.
-    async fn take(&mut self, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
+    async fn take(&mut self, target: Target) -> FaultResult<Vec<Arc<Node>>> {
         let chosen = self.aim(target).await?;
         let taken = self.claim(&chosen);
         if !matches!(taken, Err(Abort::Idle(_))) {
@@ -362,7 +365,7 @@ impl Injection {
         self.claim(&chosen)
     }
 
-    fn claim(&mut self, members: &[Member]) -> Result<Vec<Arc<Node>>, Abort> {
+    fn claim(&mut self, members: &[Member]) -> FaultResult<Vec<Arc<Node>>> {
         let mut taken = Vec::new();
         let mut claims = Vec::new();
         for &member in members {

@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
-use super::{Abort, Injection, NetworkFaultGuard, names, need, parties, skip};
+use super::{Abort, FaultResult, Injection, NetworkFaultGuard, names, need, parties, skip};
 use crate::history::Member;
 use crate::plan::Target;
 use crate::real::address::Party;
@@ -22,7 +22,7 @@ const HEAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a firewall rule may take to match a peer packet.
 const FIRST_HIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn isolate(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn isolate(injection: &mut Injection, target: Target) -> FaultResult {
     let inside = injection.aim(target).await?;
     let outside = others(injection, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
@@ -38,7 +38,7 @@ pub(super) async fn one_way(
     injection: &mut Injection,
     target: Target,
     inbound: bool,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let inside = injection.aim(target).await?;
     let outside = others(injection, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
@@ -56,7 +56,7 @@ pub(super) async fn one_way(
 }
 
 /// The target's outbound connections are unaffected, because their replies go to ephemeral ports.
-pub(super) async fn answers_nobody(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn answers_nobody(injection: &mut Injection, target: Target) -> FaultResult {
     need("nft")?;
     let inside = injection.aim(target).await?;
     let outside = others(injection, &inside)?;
@@ -86,7 +86,7 @@ pub(super) async fn answers_nobody(injection: &mut Injection, target: Target) ->
     Ok(())
 }
 
-pub(super) async fn link(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn link(injection: &mut Injection, target: Target) -> FaultResult {
     let one = injection.aim(target).await?[0];
     let mut others = others(injection, &[one])?;
     if others.len() < 2 {
@@ -100,7 +100,7 @@ pub(super) async fn link(injection: &mut Injection, target: Target) -> Result<()
     hold(injection, pairs, text).await
 }
 
-pub(super) async fn bridge(injection: &mut Injection) -> Result<(), Abort> {
+pub(super) async fn bridge(injection: &mut Injection) -> FaultResult {
     let mut all = injection.everybody();
     if all.len() < 3 {
         return skip("a bridge needs two sides");
@@ -118,7 +118,7 @@ pub(super) async fn bridge(injection: &mut Injection) -> Result<(), Abort> {
     hold(injection, pairs, text).await
 }
 
-pub(super) async fn ring(injection: &mut Injection) -> Result<(), Abort> {
+pub(super) async fn ring(injection: &mut Injection) -> FaultResult {
     let mut all = injection.everybody();
     let count = all.len();
     if count < 5 {
@@ -139,18 +139,14 @@ pub(super) async fn ring(injection: &mut Injection) -> Result<(), Abort> {
     hold(injection, pairs, text).await
 }
 
-pub(super) async fn clients(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn clients(injection: &mut Injection, target: Target) -> FaultResult {
     let inside = injection.aim(target).await?;
     let pairs = between(&parties(&inside), &[Party::Clients]);
     let text = format!("no client gets through to {}", names(&inside));
     hold(injection, pairs, text).await
 }
 
-pub(super) async fn flap(
-    injection: &mut Injection,
-    target: Target,
-    period_ms: u64,
-) -> Result<(), Abort> {
+pub(super) async fn flap(injection: &mut Injection, target: Target, period_ms: u64) -> FaultResult {
     let inside = injection.aim(target).await?;
     let outside = others(injection, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
@@ -158,14 +154,9 @@ pub(super) async fn flap(
     need("nft")?;
     let network = injection.on_the_network();
     injection.installing();
-    let mut rule = Some(Rule::install(&pairs, "", "drop").await?);
-    prove(
-        injection,
-        &pairs,
-        rule.as_ref(),
-        "cut and joined, over and over",
-    )
-    .await?;
+    let first = Rule::install(&pairs, "", "drop").await?;
+    prove(injection, &pairs, &first, "cut and joined, over and over").await?;
+    let mut rule = Some(first);
     let mut cuts = 1;
     while injection.holds() {
         injection.wait(period).await;
@@ -184,7 +175,7 @@ pub(super) async fn flap(
     healed(injection, &pairs, &network, &format!(" after {cuts} cuts")).await
 }
 
-pub(super) async fn swizzle(injection: &mut Injection) -> Result<(), Abort> {
+pub(super) async fn swizzle(injection: &mut Injection) -> FaultResult {
     let mut all = injection.everybody();
     if all.len() < 2 {
         return skip("there is nobody to be cut off from");
@@ -201,13 +192,8 @@ pub(super) async fn swizzle(injection: &mut Injection) -> Result<(), Abort> {
         let alone = between(&parties(&[*member]), &parties(&injection.everybody()));
         let rule = Rule::install(&alone, "", "drop").await?;
         if rules.is_empty() {
-            prove(
-                injection,
-                &alone,
-                Some(&rule),
-                "the first is cut off, the others follow",
-            )
-            .await?;
+            let text = "the first is cut off, the others follow";
+            prove(injection, &alone, &rule, text).await?;
         }
         rules.push(rule);
         pairs.extend(alone);
@@ -229,7 +215,7 @@ pub(super) async fn swizzle(injection: &mut Injection) -> Result<(), Abort> {
 }
 
 /// Returns the members that are not in `inside`.
-fn others(injection: &Injection, inside: &[Member]) -> Result<Vec<Member>, Abort> {
+fn others(injection: &Injection, inside: &[Member]) -> FaultResult<Vec<Member>> {
     let mut outside = injection.everybody();
     outside.retain(|member| !inside.contains(member));
     if outside.is_empty() {
@@ -238,45 +224,33 @@ fn others(injection: &Injection, inside: &[Member]) -> Result<Vec<Member>, Abort
     Ok(outside)
 }
 
-async fn hold(
-    injection: &mut Injection,
-    pairs: Vec<(Party, Party)>,
-    text: String,
-) -> Result<(), Abort> {
+async fn hold(injection: &mut Injection, pairs: Vec<(Party, Party)>, text: String) -> FaultResult {
     need("nft")?;
     let network = injection.on_the_network();
     injection.installing();
     let rule = Rule::install(&pairs, "", "drop").await?;
-    prove(injection, &pairs, Some(&rule), &text).await?;
+    prove(injection, &pairs, &rule, &text).await?;
     injection.hold().await;
     injection.healing();
     let hits = rule.hits().await?;
     rule.remove().await?;
-    healed(
-        injection,
-        &pairs,
-        &network,
-        &format!(" after {hits} packets were dropped"),
-    )
-    .await
+    let text = format!(" after {hits} packets were dropped");
+    healed(injection, &pairs, &network, &text).await
 }
 
 async fn prove(
     injection: &mut Injection,
     pairs: &[(Party, Party)],
-    rule: Option<&Rule>,
+    rule: &Rule,
     text: &str,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let knocks = pairs.iter().map(|(from, to)| async {
         let open = udp_probe::send(*from, *to, PING).await?.arrived > 0;
         let path = format!("{} to {}", from.address(), to.address());
         anyhow::Ok(open.then_some(path))
     });
     let open: Vec<String> = try_join_all(knocks).await?.into_iter().flatten().collect();
-    let hits = match rule {
-        Some(rule) => rule.hits().await?,
-        None => 0,
-    };
+    let hits = rule.hits().await?;
     if open.is_empty() && hits > 0 {
         injection.proved(format!(
             "{text}: no datagram crosses, {hits} packets dropped"
@@ -292,7 +266,7 @@ async fn healed(
     pairs: &[(Party, Party)],
     network: &NetworkFaultGuard,
     text: &str,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let began = Instant::now();
     for (from, to) in pairs {
         while udp_probe::send(*from, *to, PING).await?.arrived == 0 {

@@ -8,7 +8,7 @@ use rand::Rng;
 use rustix::process::Signal;
 use tokio::time::Instant;
 
-use super::{Abort, Injection, names};
+use super::{FaultResult, Injection, names};
 use crate::history::Member;
 use crate::plan::Target;
 use crate::real::node::Node;
@@ -20,7 +20,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a server may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn kill(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn kill(injection: &mut Injection, target: Target) -> FaultResult {
     let nodes = injection.take(target).await?;
     injection.installing();
     let before = pids(&nodes);
@@ -29,15 +29,11 @@ pub(super) async fn kill(injection: &mut Injection, target: Target) -> Result<()
     injection.proved_if(gone, format!("killed: {before}"));
     injection.hold().await;
     injection.healing();
-    let text = restart_stopped(&nodes).await?;
-    injection.healed(text);
+    injection.healed(restart_stopped(&nodes).await?);
     Ok(())
 }
 
-pub(super) async fn kill_in_start_up(
-    injection: &mut Injection,
-    target: Target,
-) -> Result<(), Abort> {
+pub(super) async fn kill_in_start_up(injection: &mut Injection, target: Target) -> FaultResult {
     let nodes = injection.take(target).await?;
     injection.installing();
     kill_all(&nodes).await;
@@ -52,8 +48,7 @@ pub(super) async fn kill_in_start_up(
     }
     injection.proved_if(killed > 0, format!("killed {killed} times while starting"));
     injection.healing();
-    let text = restart_stopped(&nodes).await?;
-    injection.healed(text);
+    injection.healed(restart_stopped(&nodes).await?);
     Ok(())
 }
 
@@ -61,7 +56,7 @@ pub(super) async fn kill_loop(
     injection: &mut Injection,
     target: Target,
     period_ms: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     let period = Duration::from_millis(period_ms);
     injection.installing();
     let mut everybody_hit: Vec<Member> = Vec::new();
@@ -99,7 +94,7 @@ pub(super) async fn kill_loop(
     Ok(())
 }
 
-pub(super) async fn terminate(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn terminate(injection: &mut Injection, target: Target) -> FaultResult {
     let nodes = injection.take(target).await?;
     injection.installing();
     let before = pids(&nodes);
@@ -111,12 +106,11 @@ pub(super) async fn terminate(injection: &mut Injection, target: Target) -> Resu
     injection.hold().await;
     injection.healing();
     kill_all(&nodes).await;
-    let text = restart_stopped(&nodes).await?;
-    injection.healed(text);
+    injection.healed(restart_stopped(&nodes).await?);
     Ok(())
 }
 
-pub(super) async fn pause(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn pause(injection: &mut Injection, target: Target) -> FaultResult {
     let nodes = injection.take(target).await?;
     injection.installing();
     for node in &nodes {
@@ -136,7 +130,7 @@ pub(super) async fn pause(injection: &mut Injection, target: Target) -> Result<(
     Ok(())
 }
 
-pub(super) async fn rolling_restart(injection: &mut Injection) -> Result<(), Abort> {
+pub(super) async fn rolling_restart(injection: &mut Injection) -> FaultResult {
     let nodes = injection.take(Target::All).await?;
     injection.installing();
     let before = pids(&nodes);

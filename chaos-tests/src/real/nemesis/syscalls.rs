@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
 use super::process::{kill_all, pids, restart_stopped, settle};
-use super::{Abort, Injection, idle, need};
+use super::{FaultResult, Injection, idle, need};
 use crate::plan::Target;
 use crate::real::host::program;
 use crate::real::node::Node;
@@ -31,7 +31,7 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for an affected system call.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn slow(injection: &mut Injection, target: Target, ms: u64) -> Result<(), Abort> {
+pub(super) async fn slow(injection: &mut Injection, target: Target, ms: u64) -> FaultResult {
     need("strace")?;
     let nodes = injection.take(target).await?;
     injection.installing();
@@ -54,7 +54,7 @@ pub(super) async fn stall_flusher(
     injection: &mut Injection,
     target: Target,
     ms: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     need("strace")?;
     let _one = Arc::clone(&injection.nemesis.flushers).lock_owned().await;
     let targets = injection.aim(target).await?;
@@ -103,7 +103,7 @@ pub(super) async fn kill_amid_slow_syncs(
     injection: &mut Injection,
     target: Target,
     ms: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     need("strace")?;
     let dying = injection.aim(target).await?;
     let nodes = injection.claim(&injection.everybody())?;
@@ -139,7 +139,7 @@ pub(super) async fn fail(
     target: Target,
     calls: &str,
     when: u64,
-) -> Result<(), Abort> {
+) -> FaultResult {
     need("strace")?;
     let nodes = injection.take(target).await?;
     injection.installing();
@@ -160,7 +160,7 @@ pub(super) async fn fail(
 }
 
 /// Makes all reads fail. There may be none, since most requests are served from memory.
-pub(super) async fn fail_reads(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn fail_reads(injection: &mut Injection, target: Target) -> FaultResult {
     need("strace")?;
     let nodes = injection.take(target).await?;
     injection.installing();

@@ -7,8 +7,8 @@ use baton_proto::v1::{ArriveAtLatchRequest, CountRequest, ResetLatchRequest, Wai
 use baton_recipes::{CountdownLatch, Error, Grant};
 use rand::Rng;
 
-use super::rpc::NoAnswer;
-use super::{Actor, Done, HoldRecord, Incarnation};
+use super::rpc::{NoAnswer, method};
+use super::{Actor, Done, Incarnation};
 use crate::history::{Nanos, RecipeEvent, Share};
 
 /// Arrivals that open a latch.
@@ -55,9 +55,7 @@ impl Actor {
             counter: "hits".to_owned(),
             add,
         };
-        let counted = self.ask(life, "counter", request, |mut baton, request| async move {
-            baton.count(request).await
-        });
+        let counted = self.ask(life, "counter", request, method!(count));
         match counted.await {
             Ok(counted) if add == 0 => {
                 self.tell("hits", asked, RecipeEvent::Counted(counted.value))
@@ -80,12 +78,10 @@ impl Actor {
         let title = format!("w{number}");
         let name = format!("work/{title}");
         let work = life.session.run_once(&title).map_err(at)?;
-        let (result, recorder) = (self.unique(), &self.context.recorder);
+        let result = self.unique();
         let time = Duration::from_millis(self.rng.random_range(1..=60));
         let done = work.run(async |grant: Grant| {
-            let (share, token) = (Share::Alone, grant.token().revision());
-            let held = self.recipe_op(&name, asked, RecipeEvent::Held { share, token });
-            let mut belief = HoldRecord::new(recorder, [held]);
+            let mut belief = self.belief(&[&name], asked, grant.token().revision(), Share::Alone);
             belief.lasts(time, || grant.is_held()).await;
             Ok::<_, Error>(result)
         });
@@ -105,14 +101,9 @@ impl Actor {
         let name = format!("latch/{title}");
         let latch = CountdownLatch::new(&life.process.client, title, ARRIVALS).map_err(at)?;
         let who = format!("p{}", self.number);
-        let mut arrived = self.recipe_op(&name, asked, RecipeEvent::Arrived(who.clone()));
-        // Until acknowledged, the arrival may take effect at any time.
-        arrived.told = Nanos::MAX;
-        let mut arrived = HoldRecord::new(&self.context.recorder, [arrived]);
+        let arrived = self.unacknowledged(&name, asked, RecipeEvent::Arrived(who.clone()));
         latch.arrive(&who).await.map_err(at)?;
-        let told = self.now();
-        arrived.recipe_ops.iter_mut().for_each(|it| it.told = told);
-        drop(arrived);
+        arrived.acknowledge();
         if self.carelessly {
             let _ = latch.arrive("a stranger").await;
         }
@@ -150,9 +141,7 @@ impl Actor {
         let request = ResetLatchRequest {
             latch: latch.clone(),
         };
-        let reset = self.ask(life, "latch", request, |mut baton, request| async move {
-            baton.reset_latch(request).await
-        });
+        let reset = self.ask(life, "latch", request, method!(reset_latch));
         if reset.await.is_ok() {
             let anew = format!("{latch} anew");
             self.pass_latch(life, &latch, &anew, "").await;
@@ -174,25 +163,17 @@ impl Actor {
             count: ARRIVALS,
             who: who.to_owned(),
         };
-        let mut arrived = self.recipe_op(&name, asked, RecipeEvent::Arrived(who.to_owned()));
-        arrived.told = Nanos::MAX;
-        let mut arrived = HoldRecord::new(&self.context.recorder, [arrived]);
-        let missing = self.ask(life, "latch", request, |mut baton, request| async move {
-            baton.arrive_at_latch(request).await
-        });
+        let arrived = self.unacknowledged(&name, asked, RecipeEvent::Arrived(who.to_owned()));
+        let missing = self.ask(life, "latch", request, method!(arrive_at_latch));
         let missing = missing.await.ok()?.missing;
-        let told = self.now();
-        arrived.recipe_ops.iter_mut().for_each(|it| it.told = told);
-        drop(arrived);
+        arrived.acknowledge();
         self.tell(&name, asked, RecipeEvent::Missing(missing));
         let asked = self.now();
         let request = WaitAtLatchRequest {
             latch: latch.to_owned(),
             count: 0,
         };
-        let waiting = self.ask(life, "latch", request, |mut baton, request| async move {
-            baton.wait_at_latch(request).await
-        });
+        let waiting = self.ask(life, "latch", request, method!(wait_at_latch));
         let mut waiting = waiting.await.ok()?;
         while let Ok(Ok(Some(told))) = tokio::time::timeout(WAIT_TIMEOUT, waiting.message()).await {
             self.tell(&name, asked, RecipeEvent::Missing(told.missing));

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::{Actor, CLEANUP_TIMEOUT, Done, HoldRecord, Incarnation, POLL_INTERVAL};
-use crate::history::{Nanos, RecipeEvent};
+use crate::history::RecipeEvent;
 
 pub(super) const GROUP: &str = "recipes/groups/g";
 pub(super) const SERVICE: &str = "recipes/services/s";
@@ -218,16 +218,13 @@ impl Actor {
             false => number,
         };
         let put = |field: &str| Put::new(format!("{CONFIG}/{field}"), number.to_string());
-        let mut set = self.recipe_op(CONFIG, self.now(), RecipeEvent::Set(number));
-        set.told = Nanos::MAX;
-        let mut set = HoldRecord::new(&self.context.recorder, [set]);
+        let set = self.unacknowledged(CONFIG, self.now(), RecipeEvent::Set(number));
         let mut fields = Txn::new().then(put("one"));
         if !self.carelessly || self.rng.random() {
             fields = fields.then(put("other"));
         }
         let answer = client.txn(fields).await?;
-        let told = self.now();
-        set.recipe_ops.iter_mut().for_each(|set| set.told = told);
+        set.acknowledge();
         Ok(answer.header.map_or(0, |header| header.revision))
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::etcdserverpb::request_op::Request as Op;
-use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use baton_proto::v1::hold_request::What as Wanted;
 use baton_proto::v1::{AddGuardRequest, HoldRequest};
 use rand::Rng;
@@ -14,10 +13,10 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 
 use super::rpc::Baton;
-use super::{Actor, Done, HoldRecord, Incarnation, RETRY_DELAY};
+use super::{Actor, Done, Incarnation, RETRY_DELAY};
 use crate::client::Connection;
 use crate::history::{Nanos, RecipeEvent, Share};
-use crate::workload::{Context, auth};
+use crate::workload::{Context, auth, kv_ops};
 
 /// Prefix of the guarded keys.
 pub const GUARDED: &str = "recipes/guarded/";
@@ -83,9 +82,7 @@ impl Actor {
         hold: H,
         is_held: impl Fn(&H) -> bool,
     ) {
-        let share = Share::Alone;
-        let held = self.recipe_op(GUARD, asked, RecipeEvent::Held { share, token });
-        let mut belief = HoldRecord::new(&self.context.recorder, [held]);
+        let mut belief = self.belief(&[GUARD], asked, token, Share::Alone);
         self.use_it(life, &mut belief, || is_held(&hold)).await;
         let member = self.context.any_member(&mut self.rng);
         let (line, call_timeout) = (life.process.line(member), self.context.call_timeout);
@@ -120,28 +117,15 @@ async fn write(
     call_timeout: Duration,
 ) -> Result<(), Status> {
     let key = format!("{GUARDED}key");
-    let put = |key: &str| {
-        Op::RequestPut(PutRequest {
-            key: key.to_owned().into(),
-            value: token.to_string().into(),
-            ..PutRequest::default()
-        })
-    };
+    let put = |key: &str| Op::RequestPut(kv_ops::put(key, token.to_string(), 0));
     let ops = match deletes {
         false => vec![put(&key)],
         true => vec![
-            Op::RequestDeleteRange(DeleteRangeRequest {
-                key: key.into(),
-                ..DeleteRangeRequest::default()
-            }),
+            Op::RequestDeleteRange(kv_ops::delete(&key)),
             put("recipes/deleted-by"),
         ],
     };
-    let success = ops.into_iter().map(|op| RequestOp { request: Some(op) });
-    let mut request = Request::new(TxnRequest {
-        success: success.collect(),
-        ..TxnRequest::default()
-    });
+    let mut request = Request::new(kv_ops::batch(ops));
     let metadata = request.metadata_mut();
     metadata.insert("baton-fencing-token", token.into());
     let silence = |_| Status::unavailable("no answer in time");

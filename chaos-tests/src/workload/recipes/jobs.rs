@@ -14,7 +14,7 @@ use baton_recipes::{Error, Failed, NewJob, Queue};
 use rand::Rng;
 use tokio::time::Instant;
 
-use super::rpc::NoAnswer;
+use super::rpc::{NoAnswer, method};
 use super::{Actor, Done, HoldRecord, Incarnation, RETRY_DELAY};
 use crate::history::{Nanos, RecipeEvent, RecipeOp, Share};
 
@@ -103,9 +103,7 @@ impl Actor {
         let Some(job) = job else { return Ok(()) };
         let payload = String::from_utf8_lossy(job.payload()).into_owned();
         let name = name(&payload);
-        let (share, token) = (Share::Alone, job.token().revision());
-        let held = self.recipe_op(&name, asked, RecipeEvent::Held { share, token });
-        let mut belief = HoldRecord::new(&self.context.recorder, [held]);
+        let mut belief = self.belief(&[&name], asked, job.token().revision(), Share::Alone);
         self.use_it(life, &mut belief, || job.is_held()).await;
         drop(belief);
         let asked = self.now();
@@ -144,9 +142,7 @@ impl Actor {
                 capacity: CAPACITY,
                 ..PushJobRequest::default()
             };
-            let pushed = self.ask(life, "queue", request, |mut baton, request| async move {
-                baton.push_job(request).await
-            });
+            let pushed = self.ask(life, "queue", request, method!(push_job));
             (vec![job], pushed.await.map(drop))
         } else {
             let jobs = (0..self.rng.random_range(1..=3)).map(|number| format!("{job}.{number}"));
@@ -161,9 +157,7 @@ impl Actor {
                 jobs: new.collect(),
                 capacity: CAPACITY,
             };
-            let pushed = self.ask(life, "queue", request, |mut baton, request| async move {
-                baton.push_jobs(request).await
-            });
+            let pushed = self.ask(life, "queue", request, method!(push_jobs));
             (jobs, pushed.await.map(drop))
         };
         let told = match pushed {
@@ -205,9 +199,7 @@ impl Actor {
             attempts: ATTEMPTS,
             ..TakeJobsRequest::default()
         };
-        let taken = self.ask(life, "queue", request, |mut baton, request| async move {
-            baton.take_jobs(request).await
-        });
+        let taken = self.ask(life, "queue", request, method!(take_jobs));
         let Ok(taken) = taken.await else { return };
         // The response may have been delayed by an unknown time.
         let until = sent + Duration::from_millis(taken.safe_ms.into());
@@ -232,9 +224,7 @@ impl Actor {
         for _ in 0..2 {
             let sent = Instant::now();
             let request = ExtendJobsRequest { session };
-            let extended = self.ask(life, "queue", request, |mut baton, request| async move {
-                baton.extend_jobs(request).await
-            });
+            let extended = self.ask(life, "queue", request, method!(extend_jobs));
             let Ok(extended) = extended.await else { return };
             let until = sent + Duration::from_millis(extended.safe_ms.into());
             belief
@@ -246,11 +236,8 @@ impl Actor {
     fn belief_in_jobs(&self, asked: Nanos, jobs: &[Job]) -> HoldRecord {
         let held = jobs.iter().map(|job| {
             let (share, token) = (Share::Alone, job.fencing_token);
-            self.recipe_op(
-                name(payload(job)),
-                asked,
-                RecipeEvent::Held { share, token },
-            )
+            let held = RecipeEvent::Held { share, token };
+            self.recipe_op(name(payload(job)), asked, held)
         });
         HoldRecord::new(&self.context.recorder, held)
     }
@@ -283,9 +270,7 @@ impl Actor {
             queue: QUEUE.to_owned(),
             jobs: done.collect(),
         };
-        let done = self.ask(life, "queue", request, |mut baton, request| async move {
-            baton.acknowledge_jobs(request).await
-        });
+        let done = self.ask(life, "queue", request, method!(acknowledge_jobs));
         let Ok(done) = done.await else { return };
         for job in jobs.iter().filter(|job| !done.lost.contains(&job.id)) {
             self.tell(name(payload(job)), asked, RecipeEvent::Done);
@@ -303,9 +288,7 @@ impl Actor {
                     results: vec![self.result(&job)],
                     id: job.id,
                 };
-                let done = self.ask(life, "queue", request, |mut baton, request| async move {
-                    baton.acknowledge_job(request).await
-                });
+                let done = self.ask(life, "queue", request, method!(acknowledge_job));
                 if done.await.is_ok() {
                     self.tell(&name, asked, RecipeEvent::Done);
                 }
@@ -319,9 +302,7 @@ impl Actor {
                     attempts: if self.carelessly { 1 } else { ATTEMPTS },
                     retry_ms: Some(self.rng.random_range(30..=200)),
                 };
-                let failed = self.ask(life, "queue", request, |mut baton, request| async move {
-                    baton.fail_job(request).await
-                });
+                let failed = self.ask(life, "queue", request, method!(fail_job));
                 if failed.await.is_ok_and(|failed| failed.dead) {
                     self.tell(&name, asked, RecipeEvent::GaveUp);
                 }
@@ -332,9 +313,7 @@ impl Actor {
                     id: job.id,
                     fencing_token,
                 };
-                let returned = self.ask(life, "queue", request, |mut baton, request| async move {
-                    baton.return_job(request).await
-                });
+                let returned = self.ask(life, "queue", request, method!(return_job));
                 // If this fails, the visibility timeout expires.
                 let _ = returned.await;
             }

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 
 use self::process::Process;
 use super::Context;
-use crate::history::{Nanos, RecipeEvent, RecipeOp, Record, Recorder, nanos};
+use crate::history::{Nanos, RecipeEvent, RecipeOp, Record, Recorder, Share, nanos};
 
 /// Workload name in histories.
 pub const RECIPES: &str = "recipes";
@@ -247,17 +247,29 @@ impl Actor {
         self.context.recorder.add(Record::Deed(recipe_op));
     }
 
+    /// Starts recording a hold of `names` with fencing token `token`.
+    fn belief(
+        &self,
+        names: &[impl AsRef<str>],
+        asked: Nanos,
+        token: i64,
+        share: Share,
+    ) -> HoldRecord {
+        let held = |name: &str| self.recipe_op(name, asked, RecipeEvent::Held { share, token });
+        let recipe_ops = names.iter().map(|name| held(name.as_ref()));
+        HoldRecord::new(&self.context.recorder, recipe_ops)
+    }
+
+    /// Starts recording a change, which may take effect at any time until it is acknowledged.
+    fn unacknowledged(&self, name: &str, asked: Nanos, what: RecipeEvent) -> HoldRecord {
+        let mut change = self.recipe_op(name, asked, what);
+        change.told = Nanos::MAX;
+        HoldRecord::new(&self.context.recorder, [change])
+    }
+
     /// Records an error that no fault explains.
     fn failed(&self, name: &str, asked: Nanos, error: &Error) {
-        let client = ClientError::Malformed(String::new());
-        let is_own = match error {
-            Error::Invalid(_) => true,
-            Error::Client(error) => {
-                std::mem::discriminant(error) == std::mem::discriminant(&client)
-            }
-            _ => false,
-        };
-        if is_own {
+        if let Error::Invalid(_) | Error::Client(ClientError::Malformed(_)) = error {
             self.tell(name, asked, RecipeEvent::Refused(error.to_string()));
         }
     }
@@ -274,10 +286,9 @@ impl Actor {
             true => Duration::from_millis(self.rng.random_range(1..=100)),
             false => Duration::MAX,
         };
-        let mut stop = self.context.stop.clone();
+        let stopped = self.context.until_stopped();
         let stuck = async {
-            // An error means that the run has ended.
-            let _ = stop.wait_for(|stop| *stop).await;
+            stopped.await;
             tokio::time::sleep(STUCK_AFTER).await;
         };
         tokio::select! {
@@ -323,6 +334,12 @@ impl HoldRecord {
             recorder: recorder.clone(),
             recipe_ops: recipe_ops.into_iter().collect(),
         }
+    }
+
+    /// Records a change as acknowledged now.
+    fn acknowledge(mut self) {
+        let told = self.recorder.now();
+        self.recipe_ops.iter_mut().for_each(|op| op.told = told);
     }
 
     /// Continues the hold for `time`, or until it is lost.

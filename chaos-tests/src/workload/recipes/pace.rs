@@ -6,7 +6,7 @@ use baton_recipes::{Missed, RateLimiter, Schedule};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 
-use super::{Actor, Done, HoldRecord, Incarnation};
+use super::{Actor, Done, Incarnation};
 use crate::history::{RecipeEvent, Share};
 
 /// Permits per second.
@@ -34,9 +34,7 @@ impl Actor {
         let time = run.time().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time = if self.carelessly { 0 } else { time.as_secs() };
         self.tell(CRON, asked, RecipeEvent::Started(time));
-        let (share, token) = (Share::Alone, run.token().revision());
-        let held = self.recipe_op(CRON, asked, RecipeEvent::Held { share, token });
-        let mut belief = HoldRecord::new(&self.context.recorder, [held]);
+        let mut belief = self.belief(&[CRON], asked, run.token().revision(), Share::Alone);
         self.use_it(life, &mut belief, || run.is_held()).await;
         drop(belief);
         if self.rng.random() {

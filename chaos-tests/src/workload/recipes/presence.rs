@@ -11,7 +11,7 @@ use futures_util::stream::{BoxStream, StreamExt};
 use tokio::time::timeout;
 
 use super::following::{GROUP, SERVICE};
-use super::rpc::NoAnswer;
+use super::rpc::{NoAnswer, method};
 use super::{Actor, CLEANUP_TIMEOUT, HoldRecord, Incarnation};
 use crate::history::RecipeEvent;
 
@@ -93,16 +93,12 @@ impl Actor {
         let found = match directory {
             GROUP => {
                 let request = ListGroupRequest { group: name };
-                let listed = self.ask(life, GROUP, request, |mut baton, request| async move {
-                    baton.list_group(request).await
-                });
+                let listed = self.ask(life, GROUP, request, method!(list_group));
                 listed.await.map(members)
             }
             _ => {
                 let request = FindServiceRequest { service: name };
-                let found = self.ask(life, SERVICE, request, |mut baton, request| async move {
-                    baton.find_service(request).await
-                });
+                let found = self.ask(life, SERVICE, request, method!(find_service));
                 found.await.map(instances)
             }
         };
@@ -120,16 +116,12 @@ impl Actor {
         let name = directory.to_owned();
         if directory == GROUP {
             let request = ListGroupRequest { group: name };
-            let listed = self.ask(life, GROUP, request, |mut baton, request| async move {
-                baton.watch_group(request).await
-            });
+            let listed = self.ask(life, GROUP, request, method!(watch_group));
             let listed = listed.await?.filter_map(async |listed| listed.ok());
             return Ok(listed.map(members).boxed());
         }
         let request = FindServiceRequest { service: name };
-        let found = self.ask(life, SERVICE, request, |mut baton, request| async move {
-            baton.watch_service(request).await
-        });
+        let found = self.ask(life, SERVICE, request, method!(watch_service));
         let found = found.await?.filter_map(async |found| found.ok());
         Ok(found.map(instances).boxed())
     }
@@ -141,12 +133,7 @@ impl Actor {
         let request = BarrierRequest {
             barrier: barrier.clone(),
         };
-        let closed = self.ask(
-            life,
-            BARRIERS,
-            request.clone(),
-            |mut baton, request| async move { baton.close_barrier(request).await },
-        );
+        let closed = self.ask(life, BARRIERS, request.clone(), method!(close_barrier));
         if closed.await.is_err() {
             return;
         }
@@ -155,12 +142,7 @@ impl Actor {
         let closed = self.recipe_op(&name, asked, RecipeEvent::There(value.clone()));
         let mut closed = HoldRecord::new(&self.context.recorder, [closed]);
         let asked = self.now();
-        let waiting = self.ask(
-            life,
-            BARRIERS,
-            request.clone(),
-            |mut baton, request| async move { baton.wait_at_barrier(request).await },
-        );
+        let waiting = self.ask(life, BARRIERS, request.clone(), method!(wait_at_barrier));
         let Ok(mut waiting) = waiting.await else {
             return;
         };
@@ -168,16 +150,11 @@ impl Actor {
             return;
         };
         let found = (!told.open).then(|| (value.clone(), value));
-        self.tell(
-            &barrier,
-            asked,
-            RecipeEvent::Found(found.into_iter().collect()),
-        );
+        let found = RecipeEvent::Found(found.into_iter().collect());
+        self.tell(&barrier, asked, found);
         closed.is_held(|| true);
         drop(closed);
-        let opened = self.ask(life, BARRIERS, request, |mut baton, request| async move {
-            baton.open_barrier(request).await
-        });
+        let opened = self.ask(life, BARRIERS, request, method!(open_barrier));
         if opened.await.is_err() {
             return;
         }

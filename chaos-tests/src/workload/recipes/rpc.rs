@@ -20,6 +20,14 @@ use crate::history::{Nanos, RecipeEvent};
 /// A `baton.v1` client for one member.
 pub type Baton = BatonClient<Connection>;
 
+/// Turns a method of [`Baton`] into the closure that [`Actor::ask`] calls for each attempt.
+macro_rules! method {
+    ($name:ident) => {
+        |mut baton, request| async move { baton.$name(request).await }
+    };
+}
+pub(super) use method;
+
 /// TTLs of holds by RPC, in milliseconds.
 const TTL_MS: RangeInclusive<u32> = 1000..=2000;
 /// Attempts after which a call's outcome is recorded as unknown.

@@ -18,19 +18,17 @@ pub const PERMITS: u32 = 3;
 const LOCKS: [&str; 3] = ["recipes/lock/a", "recipes/lock/b", "recipes/lock/c"];
 
 impl Actor {
-    /// Starts recording a hold with this grant and invocation time.
-    fn belief<'a>(
-        &self,
-        names: impl IntoIterator<Item = &'a str>,
+    /// Acts as the holder of `names` for a while, and records the hold.
+    async fn use_grant(
+        &mut self,
+        life: &Incarnation,
+        names: &[&str],
         asked: Nanos,
         grant: &Grant,
         share: Share,
-    ) -> HoldRecord {
-        let token = grant.token().revision();
-        let recipe_ops = names
-            .into_iter()
-            .map(|name| self.recipe_op(name, asked, RecipeEvent::Held { share, token }));
-        HoldRecord::new(&self.context.recorder, recipe_ops)
+    ) {
+        let mut belief = self.belief(names, asked, grant.token().revision(), share);
+        self.use_it(life, &mut belief, || grant.is_held()).await;
     }
 
     pub(super) async fn take_permits(&mut self, life: &Incarnation) -> Done {
@@ -54,19 +52,19 @@ impl Actor {
             _ => self.wait("permits", semaphore.acquire_many(wanted)).await,
         };
         let permit = match permit {
-            Err(Error::TooManyPermits { .. }) | Ok(None) => return Ok(()),
-            permit => permit.map_err(at)?,
+            Ok(Some(permit)) => permit,
+            Ok(None) | Err(Error::TooManyPermits { .. }) => return Ok(()),
+            Err(error) => return Err(at(error)),
         };
-        let Some(permit) = permit else { return Ok(()) };
         let believed = if self.carelessly { wanted + 2 } else { wanted };
         let grant = permit.grant();
-        let mut belief = self.belief([&*name], asked, grant, Share::Permits(believed));
+        let token = grant.token().revision();
+        let mut belief = self.belief(&[&name], asked, token, Share::Permits(believed));
         if self.rng.random_range(0..3) == 0
             && let Ok(slots) = permit.slots().await
         {
             let slots: Vec<_> = slots.iter().map(|slot| format!("{name}/{slot}")).collect();
-            let slots = slots.iter().map(String::as_str);
-            let mut slots = self.belief(slots, asked, grant, Share::Alone);
+            let mut slots = self.belief(&slots, asked, token, Share::Alone);
             belief.recipe_ops.append(&mut slots.recipe_ops);
         }
         self.use_it(life, &mut belief, || grant.is_held()).await;
@@ -98,9 +96,8 @@ impl Actor {
                     false => self.wait("locks", lock.lock()).await,
                 };
                 if let Some(guard) = guard.map_err(at)? {
-                    let grant = guard.grant();
-                    let mut belief = self.belief([name], asked, grant, Share::Alone);
-                    self.use_it(life, &mut belief, || grant.is_held()).await;
+                    self.use_grant(life, &[name], asked, guard.grant(), Share::Alone)
+                        .await;
                 }
                 Ok(())
             }
@@ -114,9 +111,8 @@ impl Actor {
                     false => self.wait("locks", lock.lock()).await,
                 };
                 if let Some(guard) = guard.map_err(at)? {
-                    let grant = guard.grant();
-                    let mut belief = self.belief(names, asked, grant, Share::Alone);
-                    self.use_it(life, &mut belief, || grant.is_held()).await;
+                    self.use_grant(life, &names, asked, guard.grant(), Share::Alone)
+                        .await;
                 }
                 Ok(())
             }
@@ -129,16 +125,13 @@ impl Actor {
         let Some(guard) = self.wait("locks", lock.read()).await? else {
             return Ok(());
         };
-        let grant = guard.grant().clone();
-        let mut belief = self.belief([name], asked, &grant, Share::Read);
-        self.use_it(life, &mut belief, || grant.is_held()).await;
-        drop(belief);
+        self.use_grant(life, &[name], asked, guard.grant(), Share::Read)
+            .await;
         if self.rng.random()
             && let Ok(guard) = guard.try_upgrade().await?
         {
-            let grant = guard.grant();
-            let mut belief = self.belief([name], asked, grant, Share::Alone);
-            self.use_it(life, &mut belief, || grant.is_held()).await;
+            self.use_grant(life, &[name], asked, guard.grant(), Share::Alone)
+                .await;
         }
         Ok(())
     }
@@ -149,15 +142,12 @@ impl Actor {
         let Some(guard) = self.wait("locks", lock.write()).await? else {
             return Ok(());
         };
-        let grant = guard.grant().clone();
-        let mut belief = self.belief([name], asked, &grant, Share::Alone);
-        self.use_it(life, &mut belief, || grant.is_held()).await;
-        drop(belief);
+        self.use_grant(life, &[name], asked, guard.grant(), Share::Alone)
+            .await;
         if self.rng.random() {
             let guard = guard.downgrade().await?;
-            let grant = guard.grant();
-            let mut belief = self.belief([name], asked, grant, Share::Read);
-            self.use_it(life, &mut belief, || grant.is_held()).await;
+            self.use_grant(life, &[name], asked, guard.grant(), Share::Read)
+                .await;
         }
         Ok(())
     }
@@ -221,11 +211,7 @@ impl Actor {
         share: Share,
         call: &Call,
     ) {
-        let token = call.held.fencing_token;
-        let held = names
-            .iter()
-            .map(|name| self.recipe_op(name, asked, RecipeEvent::Held { share, token }));
-        let mut belief = HoldRecord::new(&self.context.recorder, held);
+        let mut belief = self.belief(names, asked, call.held.fencing_token, share);
         match self.rng.random_range(0..20) {
             0 => belief.lasts(life.ttl, || call.is_safe()).await,
             _ => self.use_it(life, &mut belief, || call.is_safe()).await,
@@ -246,10 +232,8 @@ impl Actor {
         let Some(leadership) = leadership.map_err(at)? else {
             return Ok(());
         };
-        let grant = leadership.grant();
-        let mut belief = self.belief([ELECTION], asked, grant, Share::Alone);
-        self.use_it(life, &mut belief, || grant.is_held()).await;
-        drop(belief);
+        self.use_grant(life, &[ELECTION], asked, leadership.grant(), Share::Alone)
+            .await;
         let successors = election.successors().await.unwrap_or_default();
         let successors = successors.iter().map(|candidate| candidate.session);
         let successor: Option<SessionId> = successors.choose(&mut self.rng);

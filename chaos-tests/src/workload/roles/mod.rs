@@ -108,12 +108,8 @@ async fn work(mut context: Context, number: u32) {
             };
             let outcome = client.call(request.clone()).await;
             draw.learn(&request, &outcome);
-            let moves = if matches!(outcome, Outcome::Unknown(_)) {
-                0.3
-            } else {
-                0.02
-            };
-            if rng.random_bool(moves) {
+            let is_unknown = matches!(outcome, Outcome::Unknown(_));
+            if rng.random_bool(if is_unknown { 0.3 } else { 0.02 }) {
                 client.move_to(context.any_member(&mut rng));
             }
         }
@@ -128,8 +124,8 @@ fn within_transactions(shelf: &str, value: String, rng: &mut SmallRng) -> Reques
     } else {
         Op::RequestRange(kv_ops::get(&key))
     };
-    let inner = kv_ops::txn([], [op], []);
-    kv_ops::txn([], [Op::RequestTxn(inner)], []).into()
+    let inner = kv_ops::batch([op]);
+    kv_ops::batch([Op::RequestTxn(inner)]).into()
 }
 
 /// A user that watches.
@@ -164,7 +160,7 @@ impl Watcher {
         let until = Instant::now() + Duration::from_millis(rng.random_range(500..8000));
         let client = self.context.client_of_user(ROLES, member, user);
         let watcher = self.context.recorder.next_watcher();
-        let opening = Stream::open_on(&self.context, ROLES, &client, watcher, create);
+        let opening = Stream::open_on(&self.context, &client, watcher, create);
         let Ok(mut stream) = opening.await else {
             return;
         };
@@ -293,8 +289,7 @@ impl Administrator {
     async fn ask(&mut self, request: Request) -> bool {
         let outcome = self.client.call(request).await;
         if !matches!(outcome, Outcome::Ok(_)) {
-            let member = self.context.any_member(&mut self.rng);
-            self.client.move_to(member);
+            self.client.move_to(self.context.any_member(&mut self.rng));
         }
         matches!(outcome, Outcome::Ok(_))
     }
@@ -312,8 +307,7 @@ impl Administrator {
             if self.context.stopped() && now > *self.limit.get_or_insert(now + DRAIN_TIMEOUT) {
                 return;
             }
-            let member = self.context.any_member(&mut self.rng);
-            self.client.move_to(member);
+            self.client.move_to(self.context.any_member(&mut self.rng));
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

@@ -249,11 +249,9 @@ impl Watcher {
                         Ok(Some((watchers, response))) => {
                             advance(cursors, &mut open, &watchers, &response);
                         }
-                        Ok(None) => break,
-                        Err(_) => return,
+                        Ok(None) | Err(_) => break,
                     }
                 }
-                drop(stream);
             }
             _ => drop(stream),
         }
@@ -310,7 +308,6 @@ impl Watcher {
                 cursor.is_some_and(|cursor| cursor.next <= newest)
             });
             if !behind || Instant::now() >= limit {
-                drop(stream);
                 return;
             }
             match stream.receive_within(Duration::from_millis(250)).await {

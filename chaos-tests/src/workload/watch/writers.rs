@@ -4,16 +4,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use baton_proto::etcdserverpb as pb;
+use baton_proto::etcdserverpb::request_op::Request as Op;
 use bytes::Bytes;
-use pb::request_op::Request as Op;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::WORKLOAD;
-use super::spec::{self, KEYS, PREFIX, key};
+use super::spec::{KEYS, PREFIX, key};
 use crate::history::{Outcome, Request};
 use crate::workload::Context;
+use crate::workload::kv_ops::{batch, delete, delete_prefix, put};
 
 /// Key count and value size in bytes of an oversized revision. It fits in a request, but not in a response with `prev_kv`.
 const LARGE: (u32, usize) = (6, 150_000);
@@ -59,8 +59,7 @@ impl Values {
 /// Writes until the load ends.
 pub async fn run(mut context: Context, writer: u32, newest: LatestRevision) {
     let mut rng = context.rng(&format!("{WORKLOAD}/writer/{writer}"));
-    let member = context.any_member(&mut rng);
-    let mut client = context.client(WORKLOAD, member);
+    let mut client = context.client(WORKLOAD, context.any_member(&mut rng));
     let mut values = Values { writer, serial: 0 };
     let mut writes = 0;
     while !context.stopped() {
@@ -80,40 +79,14 @@ pub async fn run(mut context: Context, writer: u32, newest: LatestRevision) {
     }
 }
 
-fn put(key: Bytes, value: Bytes) -> pb::PutRequest {
-    pb::PutRequest {
-        key,
-        value,
-        ..Default::default()
-    }
-}
-
-fn op(request: Op) -> pb::RequestOp {
-    pb::RequestOp {
-        request: Some(request),
-    }
-}
-
 fn draw(rng: &mut SmallRng, values: &mut Values) -> Request {
     match rng.random_range(0..10) {
         0..=4 => {
             let bytes = if rng.random_bool(0.02) { 8192 } else { 0 };
-            put(key(rng), values.next(bytes)).into()
+            put(&key(rng), values.next(bytes), 0).into()
         }
-        5..=6 => pb::DeleteRangeRequest {
-            key: key(rng),
-            ..Default::default()
-        }
-        .into(),
-        7 => {
-            let (key, range_end) = spec::prefix(&format!("{PREFIX}{}", rng.random_range(0..2)));
-            pb::DeleteRangeRequest {
-                key,
-                range_end,
-                ..Default::default()
-            }
-            .into()
-        }
+        5..=6 => delete(&key(rng)).into(),
+        7 => delete_prefix(&format!("{PREFIX}{}", rng.random_range(0..2))).into(),
         _ => transaction(rng, values),
     }
 }
@@ -125,33 +98,22 @@ fn transaction(rng: &mut SmallRng, values: &mut Values) -> Request {
         if !rng.random_bool(0.4) {
             continue;
         }
-        let key = Bytes::from(format!("{PREFIX}{number:02}"));
-        ops.push(op(if rng.random_bool(0.7) {
-            Op::RequestPut(put(key, values.next(0)))
+        let key = format!("{PREFIX}{number:02}");
+        ops.push(if rng.random_bool(0.7) {
+            Op::RequestPut(put(&key, values.next(0), 0))
         } else {
-            Op::RequestDeleteRange(pb::DeleteRangeRequest {
-                key,
-                ..Default::default()
-            })
-        }));
+            Op::RequestDeleteRange(delete(&key))
+        });
     }
-    pb::TxnRequest {
-        success: ops,
-        ..Default::default()
-    }
-    .into()
+    batch(ops).into()
 }
 
 /// A revision of large values.
 fn large(values: &mut Values) -> Request {
     let (keys, bytes) = LARGE;
     let puts = (0..keys).map(|number| {
-        let key = Bytes::from(format!("{PREFIX}large/{number}"));
-        op(Op::RequestPut(put(key, values.next(bytes))))
+        let key = format!("{PREFIX}large/{number}");
+        Op::RequestPut(put(&key, values.next(bytes), 0))
     });
-    pb::TxnRequest {
-        success: puts.collect(),
-        ..Default::default()
-    }
-    .into()
+    batch(puts).into()
 }

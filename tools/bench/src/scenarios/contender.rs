@@ -7,10 +7,9 @@ use baton_client::Client;
 use baton_proto::mvccpb::event::EventType;
 use baton_proto::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 use baton_recipes::{Mutex, MutexGuard, Session};
+use baton_recipes_core::txn;
 use bytes::Bytes;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
-use pb::request_op::Request;
 use pb::response_op::Response;
 
 use crate::grpc::Connection;
@@ -283,27 +282,11 @@ impl LeaseContender {
 
     /// Creates the key unless it exists, and reads the holder in either case.
     fn enqueue_txn(&self) -> pb::TxnRequest {
-        let put = pb::PutRequest {
-            key: self.key.clone(),
-            lease: self.lease,
-            ..Default::default()
-        };
-        let then_get_holder = |request| {
-            let holder = Request::RequestRange(self.first_by_creation(SortOrder::Ascend));
-            [Some(request), Some(holder)]
-                .map(|request| pb::RequestOp { request })
-                .into()
-        };
+        let holder = || txn::range(self.first_by_creation(SortOrder::Ascend));
         pb::TxnRequest {
-            compare: vec![pb::Compare {
-                result: CompareResult::Equal.into(),
-                target: CompareTarget::Create.into(),
-                key: self.key.clone(),
-                target_union: Some(TargetUnion::CreateRevision(0)),
-                ..Default::default()
-            }],
-            success: then_get_holder(Request::RequestPut(put)),
-            failure: then_get_holder(Request::RequestRange(self.get_own_key())),
+            compare: vec![txn::if_created(&self.key, 0)],
+            success: vec![txn::put(&self.key, Bytes::new(), self.lease), holder()],
+            failure: vec![txn::get(&self.key), holder()],
         }
     }
 
@@ -345,9 +328,5 @@ impl LeaseContender {
 
 /// Selects the keys of the holder and all waiters of the lock `name`.
 fn wait_queue(name: &str) -> pb::RangeRequest {
-    pb::RangeRequest {
-        key: format!("{name}/").into(),
-        range_end: format!("{name}0").into(),
-        ..Default::default()
-    }
+    txn::prefix(&format!("{name}/").into())
 }

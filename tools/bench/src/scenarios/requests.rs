@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use baton_proto::etcdserverpb as pb;
+use baton_recipes_core::{parse_decimal, txn};
 use bytes::Bytes;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
 use tokio::sync::mpsc;
@@ -144,15 +144,12 @@ pub async fn fill(target: &Target, prefix: &'static str, count: u64, batch: u64)
         tasks.spawn(async move {
             let mut from = worker as u64 * batch;
             while from < count {
-                let puts = (from..count.min(from + batch)).map(|number| {
-                    Request::RequestPut(put_request(key(prefix, number), VALUE_BYTES))
-                });
-                let txn = pb::TxnRequest {
-                    success: puts
-                        .map(|put| pb::RequestOp { request: Some(put) })
-                        .collect(),
-                    ..pb::TxnRequest::default()
-                };
+                let puts = (from..count.min(from + batch))
+                    .map(|number| put_request(key(prefix, number), VALUE_BYTES));
+                let txn = txn::when(
+                    Vec::new(),
+                    puts.map(Request::RequestPut).map(txn::op).collect(),
+                );
                 let response: pb::TxnResponse = connection.call(TXN, &txn).await?;
                 ensure!(
                     response.succeeded,
@@ -434,27 +431,8 @@ impl Client {
         let key = Bytes::from_static(b"sum");
         loop {
             let (sum, from) = self.sum;
-            let compare = pb::Compare {
-                result: CompareResult::Equal.into(),
-                target: CompareTarget::Mod.into(),
-                key: key.clone(),
-                target_union: Some(TargetUnion::ModRevision(from)),
-                ..pb::Compare::default()
-            };
-            let put = Request::RequestPut(pb::PutRequest {
-                key: key.clone(),
-                value: (sum + 1).to_string().into(),
-                ..pb::PutRequest::default()
-            });
-            let get = Request::RequestRange(pb::RangeRequest {
-                key: key.clone(),
-                ..pb::RangeRequest::default()
-            });
-            let txn = pb::TxnRequest {
-                compare: vec![compare],
-                success: vec![pb::RequestOp { request: Some(put) }],
-                failure: vec![pb::RequestOp { request: Some(get) }],
-            };
+            let swap = txn::compare_and_swap(&key, from, (sum + 1).to_string().into());
+            let txn = txn::or_get(swap, &key);
             let response: pb::TxnResponse = self.connection().call(TXN, &txn).await?;
             self.advance(response.header)?;
             if response.succeeded {
@@ -469,12 +447,8 @@ impl Client {
             let Some(Response::ResponseRange(found)) = found else {
                 anyhow::bail!("the transaction has no range response");
             };
-            let found = found.kvs.first().map(|kv| {
-                let number = std::str::from_utf8(&kv.value)
-                    .ok()
-                    .and_then(|n| n.parse().ok());
-                (number, kv.mod_revision)
-            });
+            let found = found.kvs.first();
+            let found = found.map(|kv| (parse_decimal(&kv.value), kv.mod_revision));
             let Some((Some(number), revision)) = found else {
                 anyhow::bail!("the counter key is missing");
             };
