@@ -2,13 +2,13 @@
 
 use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type::{self, Read, Readwrite, Write};
-use baton_proto::etcdserverpb::{self as pb, Compare, PutRequest, TxnRequest};
+use baton_proto::etcdserverpb::{self as pb, Compare};
 use baton_proto::log::{AssignToken, Caller};
 use baton_state_machine::{Access, ApplyError, Effect, RECIPE_RULES_LEVEL};
 
 use crate::world::{
     IntoOp, Request, World, bytes, compact, delete, delete_range, get, grant, leased, put, range,
-    revoke,
+    revoke, txn, when, with_previous,
 };
 
 fn user_add(name: &str) -> pb::AuthUserAddRequest {
@@ -58,36 +58,19 @@ fn caller(user: &str) -> Option<Caller> {
 /// Authentication is enabled. `root` may do everything, `ann` may read and write [`a`, `b`) and read `c`, and `bob` may write `b`.
 fn with_auth_enabled() -> World {
     let mut world = World::new();
-    let mut done = |op: Request| {
-        world.apply(op).outcome.unwrap();
-    };
     for name in ["root", "ann", "bob"] {
-        done(user_add(name).into());
+        allowed(&mut world, user_add(name));
     }
     for name in ["ann", "bob"] {
-        done(role_add(name).into());
-        done(grant_role(name, name).into());
+        allowed(&mut world, role_add(name));
+        allowed(&mut world, grant_role(name, name));
     }
-    done(grant_role("root", "root").into());
-    done(allow("ann", Readwrite, "a", "b").into());
-    done(allow("ann", Read, "c", "").into());
-    done(allow("bob", Write, "b", "").into());
-    done(pb::AuthEnableRequest::default().into());
+    allowed(&mut world, grant_role("root", "root"));
+    allowed(&mut world, allow("ann", Readwrite, "a", "b"));
+    allowed(&mut world, allow("ann", Read, "c", ""));
+    allowed(&mut world, allow("bob", Write, "b", ""));
+    allowed(&mut world, pb::AuthEnableRequest::default());
     world
-}
-
-fn txn(success: Vec<pb::RequestOp>) -> TxnRequest {
-    TxnRequest {
-        success,
-        ..Default::default()
-    }
-}
-
-fn with_previous(put: PutRequest) -> PutRequest {
-    PutRequest {
-        prev_kv: true,
-        ..put
-    }
 }
 
 #[track_caller]
@@ -113,13 +96,11 @@ fn key_access_follows_role_permissions() {
     world.caller = caller("bob");
     allowed(&mut world, put("b", ""));
     denied(&mut world, with_previous(put("b", "")));
-    denied(
-        &mut world,
-        pb::DeleteRangeRequest {
-            prev_kv: true,
-            ..delete("b")
-        },
-    );
+    let reading_delete = pb::DeleteRangeRequest {
+        prev_kv: true,
+        ..delete("b")
+    };
+    denied(&mut world, reading_delete);
     denied(&mut world, compact(2));
     let may_read = |user, request| world.state.may_read(caller(user).as_ref(), &request);
     may_read("ann", get("c")).unwrap();
@@ -151,31 +132,25 @@ fn a_nested_transaction_is_authorized() {
     let mut world = with_auth_enabled();
     world.caller = caller("ann");
     for forbidden in [get("b").op(), put("b", "").op(), delete("b").op()] {
-        let mut nested = txn(vec![forbidden]);
+        let mut nested = txn([forbidden]);
         for _ in 0..3 {
             denied(&mut world, nested.clone());
-            nested = txn(vec![get("a").op(), nested.op()]);
+            nested = txn([get("a").op(), nested.op()]);
         }
-        let other_branch = TxnRequest {
-            failure: vec![nested.op()],
-            ..Default::default()
-        };
+        let other_branch = when(vec![], vec![], vec![nested.op()]);
         denied(&mut world, other_branch);
     }
     let compare = Compare {
         key: bytes("b"),
         ..Default::default()
     };
-    let conditional = TxnRequest {
-        compare: vec![compare],
-        ..txn(vec![put("a", "").op()])
-    };
+    let conditional = when(vec![compare], vec![put("a", "").op()], vec![]);
     denied(&mut world, conditional.clone());
     let may = world
         .state
         .may_read_txn(world.caller.as_ref(), &conditional);
     assert_eq!(may, Err(ApplyError::PermissionDenied));
-    allowed(&mut world, txn(vec![put("a", "").op(), get("c").op()]));
+    allowed(&mut world, txn([put("a", "").op(), get("c").op()]));
 }
 
 /// CVE-2026-44283: a put in a transaction could read the previous value and attach to any lease without permission.
@@ -185,10 +160,10 @@ fn a_put_in_a_transaction_needs_the_permissions_of_a_put() {
     allowed(&mut world, grant(7, 60));
     allowed(&mut world, leased("a", "", 7));
     world.caller = caller("bob");
-    denied(&mut world, txn(vec![with_previous(put("b", "")).op()]));
-    denied(&mut world, txn(vec![leased("b", "", 7).op()]));
+    denied(&mut world, txn([with_previous(put("b", "")).op()]));
+    denied(&mut world, txn([leased("b", "", 7).op()]));
     denied(&mut world, leased("b", "", 7));
-    allowed(&mut world, txn(vec![put("b", "").op()]));
+    allowed(&mut world, txn([put("b", "").op()]));
 }
 
 #[test]
@@ -252,42 +227,27 @@ fn invalid_auth_requests_are_rejected() {
     allowed(&mut world, grant_role("root", "root"));
     allowed(&mut world, enable);
     allowed(&mut world, enable);
-    for (op, error) in [
-        (user_add("").into(), ApplyError::UserEmpty),
-        (user_add("root").into(), ApplyError::UserExists),
-        (role_add("").into(), ApplyError::RoleEmpty),
-        (grant_role("eve", "root").into(), ApplyError::UserNotFound),
-        (grant_role("root", "none").into(), ApplyError::RoleNotFound),
-        (
-            revoke_role("root", "none").into(),
-            ApplyError::RoleNotGranted,
-        ),
-        (
-            revoke_role("root", "root").into(),
-            ApplyError::InvalidAuthManagement,
-        ),
-        (
-            pb::AuthUserDeleteRequest {
-                name: "root".into(),
-            }
-            .into(),
-            ApplyError::InvalidAuthManagement,
-        ),
-        (
-            allow("none", Read, "a", "").into(),
-            ApplyError::RoleNotFound,
-        ),
-        (
-            allow("none", Read, "a", "a").into(),
-            ApplyError::InvalidAuthManagement,
-        ),
-        (
-            pb::AuthRoleGrantPermissionRequest::default().into(),
-            ApplyError::PermissionNotGiven,
-        ),
+    let mut fails = |op: Request, error: ApplyError| assert_eq!(world.rejected(op), error);
+    fails(user_add("").into(), ApplyError::UserEmpty);
+    fails(user_add("root").into(), ApplyError::UserExists);
+    fails(role_add("").into(), ApplyError::RoleEmpty);
+    fails(grant_role("eve", "root").into(), ApplyError::UserNotFound);
+    fails(grant_role("root", "none").into(), ApplyError::RoleNotFound);
+    fails(
+        allow("none", Read, "a", "").into(),
+        ApplyError::RoleNotFound,
+    );
+    let not_granted = revoke_role("root", "none");
+    fails(not_granted.into(), ApplyError::RoleNotGranted);
+    let no_permission = pb::AuthRoleGrantPermissionRequest::default();
+    fails(no_permission.into(), ApplyError::PermissionNotGiven);
+    let name = "root".to_owned();
+    for invalid in [
+        revoke_role("root", "root").into(),
+        pb::AuthUserDeleteRequest { name }.into(),
+        allow("none", Read, "a", "a").into(),
     ] {
-        let op: Request = op;
-        assert_eq!(world.rejected(op), error);
+        fails(invalid, ApplyError::InvalidAuthManagement);
     }
 }
 
@@ -331,20 +291,16 @@ fn users_and_roles_survive_a_restart() {
 #[test]
 fn a_caller_with_a_stale_auth_revision_is_rejected() {
     let mut world = with_auth_enabled();
-    let before = world.state.auth().revision();
-    world.caller = Some(Caller {
+    let ann = Caller {
         user: "ann".into(),
-        auth_revision: before,
+        auth_revision: world.state.auth().revision(),
         ..Caller::default()
-    });
+    };
+    world.caller = Some(ann.clone());
     allowed(&mut world, put("a", "v"));
     world.caller = None;
-    world.apply(user_add("cyd")).outcome.unwrap();
-    world.caller = Some(Caller {
-        user: "ann".into(),
-        auth_revision: before,
-        ..Caller::default()
-    });
+    allowed(&mut world, user_add("cyd"));
+    world.caller = Some(ann);
     assert_eq!(world.rejected(put("a", "v")), ApplyError::AuthRevisionOld);
 }
 

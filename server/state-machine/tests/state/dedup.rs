@@ -1,12 +1,12 @@
 //! Tests of request deduplication.
 
-use baton_proto::etcdserverpb::TxnRequest;
-use baton_proto::log::command::Op;
 use baton_proto::log::{Call, Caller, Command};
 use baton_state_machine::{Applied, ApplyError, Remembered, Response, State};
 use bytes::Bytes;
 
-use crate::world::{IntoOp, Request, Rows, delete, get, if_created, put};
+use crate::world::{
+    IntoOp, Request, Rows, command, delete, get, if_created, ignoring_value, put, txn, when,
+};
 
 /// Applies a request with `name` as its request ID. There is no archive, as on a member that did not receive the request.
 fn apply(state: &mut State, name: &str, op: impl Into<Request>) -> Applied {
@@ -15,9 +15,8 @@ fn apply(state: &mut State, name: &str, op: impl Into<Request>) -> Applied {
         ..Caller::default()
     };
     let command = Command {
-        op: op.into().0,
         caller: Some(caller),
-        ..Command::default()
+        ..command(op)
     };
     state.apply(1, &command, None)
 }
@@ -25,10 +24,7 @@ fn apply(state: &mut State, name: &str, op: impl Into<Request>) -> Applied {
 #[test]
 fn a_retry_returns_the_first_response_and_changes_nothing() {
     let (mut state, mut rows) = (State::new(), Rows::default());
-    let count = TxnRequest {
-        success: vec![put("k", "v").op(), get("k").op(), delete("k").op()],
-        ..TxnRequest::default()
-    };
+    let count = txn([put("k", "v").op(), get("k").op(), delete("k").op()]);
     let requests: [(&str, Request); 3] = [
         ("put", put("k", "v").into()),
         ("txn", count.into()),
@@ -61,11 +57,7 @@ fn a_retry_returns_the_first_response_and_changes_nothing() {
 #[test]
 fn a_rejected_request_can_be_retried_and_an_oversized_response_is_not_replayed() {
     let mut state = State::new();
-    let keep = || {
-        let mut put = put("k", "");
-        put.ignore_value = true;
-        put
-    };
+    let keep = || ignoring_value(put("k", ""));
     let refused = apply(&mut state, "keep", keep());
     assert_eq!(refused.outcome.unwrap_err(), ApplyError::KeyNotFound);
     apply(&mut state, "long", put("k", &"v".repeat(1000)));
@@ -92,15 +84,10 @@ fn a_retried_call_writes_nothing_and_can_recall_its_first_response() {
         ..Caller::default()
     };
     let mut write = |caller: &Caller, value: &str, create_revision: i64| {
-        let txn = TxnRequest {
-            compare: vec![if_created("k", "", create_revision)],
-            success: vec![put("k", value).op()],
-            ..TxnRequest::default()
-        };
+        let compare = vec![if_created("k", "", create_revision)];
         let command = Command {
-            op: Some(Op::Txn(txn)),
             caller: Some(caller.clone()),
-            ..Command::default()
+            ..command(when(compare, vec![put("k", value).op()], vec![]))
         };
         let applied = state.apply(1, &command, None);
         rows.write(&applied.rows);

@@ -1,12 +1,13 @@
 //! Tests of write guards.
 
+use baton_proto::etcdserverpb::Compare;
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 use baton_proto::log::{AddGuard, Caller, RemoveGuard};
 use baton_state_machine::{ApplyError, Holder};
 
 use crate::world::{
     IntoOp, Request, World, bytes, delete, delete_range, grant, if_created, leased, put, revoke,
+    txn, when,
 };
 
 fn guard(prefix: &str, lock: &str) -> AddGuard {
@@ -51,14 +52,8 @@ impl World {
 fn a_guarded_write_needs_the_fencing_token_of_the_holder() {
     let mut world = with_guard();
     let (holder, waiter) = (world.token(7), world.token(8));
-    let in_txn = TxnRequest {
-        success: vec![put("free", "v").op(), delete("state/a").op()],
-        ..TxnRequest::default()
-    };
-    let nested = TxnRequest {
-        success: vec![in_txn.clone().op()],
-        ..TxnRequest::default()
-    };
+    let in_txn = txn([put("free", "v").op(), delete("state/a").op()]);
+    let nested = txn([in_txn.clone().op()]);
     let changes: [Request; 6] = [
         put("state/a", "v").into(),
         delete("state/a").into(),
@@ -106,18 +101,12 @@ fn a_condition_satisfies_a_guard_only_if_it_identifies_the_current_hold() {
     let created = |key: &str, revision| if_created(key, "", revision);
     let is_held = created("job/7", token);
     let write = || put("state/a", "v").op();
-    let txn = |condition: &Compare, success: Vec<RequestOp>, failure: Vec<RequestOp>| TxnRequest {
-        compare: vec![condition.clone()],
-        success,
-        failure,
-    };
-    let nested = TxnRequest {
-        success: vec![write()],
-        ..TxnRequest::default()
-    };
+    let txn_if =
+        |condition: &Compare, success, failure| when(vec![condition.clone()], success, failure);
+    let nested = txn([write()]);
     for held in [
-        txn(&is_held, vec![write()], vec![]),
-        txn(&is_held, vec![nested.clone().op()], vec![]),
+        txn_if(&is_held, vec![write()], vec![]),
+        txn_if(&is_held, vec![nested.clone().op()], vec![]),
     ] {
         world.apply(held).outcome.unwrap();
     }
@@ -148,7 +137,7 @@ fn a_condition_satisfies_a_guard_only_if_it_identifies_the_current_hold() {
         waits,
     ];
     for condition in insufficient {
-        let other = txn(&condition, vec![write()], vec![]);
+        let other = txn_if(&condition, vec![write()], vec![]);
         assert_eq!(
             world.rejected_with_holder(other),
             Some(token),
@@ -158,12 +147,9 @@ fn a_condition_satisfies_a_guard_only_if_it_identifies_the_current_hold() {
     let is_not_held = created("job/7", 1);
     for other in [
         // The condition does not protect the branch that writes.
-        txn(&is_not_held, vec![], vec![write()]),
-        txn(&is_not_held, vec![], vec![nested.op()]),
-        TxnRequest {
-            success: vec![txn(&is_held, vec![], vec![]).op(), write()],
-            ..TxnRequest::default()
-        },
+        txn_if(&is_not_held, vec![], vec![write()]),
+        txn_if(&is_not_held, vec![], vec![nested.op()]),
+        txn([txn_if(&is_held, vec![], vec![]).op(), write()]),
     ] {
         assert_eq!(world.rejected_with_holder(other), Some(token));
     }
@@ -174,11 +160,7 @@ fn a_shared_reader_is_not_the_holder() {
     let mut world = World::new();
     world.apply(grant(0x1f, 60));
     let both = ["job/+readers/0/1f", "job/1f"].map(|key| leased(key, "", 0x1f).op());
-    let write_lock = TxnRequest {
-        success: both.into(),
-        ..TxnRequest::default()
-    };
-    let fencing_token = world.apply(write_lock).revision;
+    let fencing_token = world.apply(txn(both)).revision;
     let holder = Holder {
         key: bytes("job/1f"),
         fencing_token,

@@ -1,9 +1,8 @@
 //! Tests of `HashKV`. The expected hashes come from an etcd 3.4 that received the same requests.
 
-use baton_proto::etcdserverpb::TxnRequest;
 use baton_state_machine::{ApplyError, HashKv};
 
-use crate::world::{IntoOp, World, compact, delete, grant, leased, put};
+use crate::world::{IntoOp, World, compact, delete, grant, leased, put, txn};
 
 const LEASE: i64 = 0x390d_a1fc_d58d_ce08;
 
@@ -15,11 +14,8 @@ fn sample_history() -> World {
     world.apply(grant(LEASE, 3600));
     world.apply(leased("c", "leased", LEASE));
     world.apply(delete("b"));
-    let success = vec![put("x", "1").op(), put("y", "2").op(), delete("a").op()];
-    world.apply(TxnRequest {
-        success,
-        ..Default::default()
-    });
+    let ops = [put("x", "1").op(), put("y", "2").op(), delete("a").op()];
+    world.apply(txn(ops));
     world.apply(put("a", "again"));
     world.apply(put("e", ""));
     world

@@ -1,10 +1,10 @@
 //! Tests of the lock hold history.
 
-use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::log::KeepHistory;
 use baton_proto::log::stored_hold::End;
-use baton_proto::log::{Expire, KeepHistory};
+use baton_state_machine::Table;
 
-use crate::world::{IntoOp, World, compact, delete, grant, leased, put, revoke};
+use crate::world::{IntoOp, World, compact, delete, expire, grant, leased, put, revoke, txn};
 
 fn history(world: &World) -> Vec<(i64, u64, u64, End)> {
     let holds = world.state.holds_after(0);
@@ -35,11 +35,7 @@ fn each_hold_is_recorded_with_its_times_and_end_reason() {
     world.apply(revoke(2));
     // Another member's clock is behind.
     world.time = 55;
-    let lease_ids = vec![3];
-    world.apply(Expire {
-        lease_ids,
-        ..Expire::default()
-    });
+    world.apply(expire(0, &[3]));
     let expected = [
         (1, 10, 50, End::Released),
         (2, 50, 60, End::Revoked),
@@ -63,11 +59,7 @@ fn downgrading_to_a_read_lock_ends_the_hold() {
     world.apply(KeepHistory { count: 10 });
     world.apply(grant(7, 60));
     let both = ["job/+readers/0/7", "job/7"].map(|key| leased(key, "", 7).op());
-    let write_lock = TxnRequest {
-        success: both.into(),
-        ..TxnRequest::default()
-    };
-    world.apply(write_lock);
+    world.apply(txn(both));
     assert_eq!(history(&world), [(7, 0, 0, End::None)]);
     world.apply(delete("job/7"));
     assert_eq!(history(&world), [(7, 0, 0, End::Released)]);
@@ -87,12 +79,9 @@ fn the_history_keeps_the_configured_number_of_holds() {
     let sessions = |world: &World| history(world).into_iter().map(|hold| hold.0);
     assert!(sessions(&world).eq([1, 4, 5]));
     assert_eq!(world.reloaded(), world.state);
-    let rows = world.rows.len_of(baton_state_machine::Table::Meta);
+    let rows = world.rows.len_of(Table::Meta);
     world.apply(KeepHistory { count: 0 });
     assert_eq!(sessions(&world).count(), 0);
-    assert_eq!(
-        world.rows.len_of(baton_state_machine::Table::Meta),
-        rows - 3
-    );
+    assert_eq!(world.rows.len_of(Table::Meta), rows - 3);
     assert_eq!(world.reloaded(), world.state);
 }

@@ -5,17 +5,11 @@ use std::time::Duration;
 use baton_proto::log::{EndLeases, EndedLease, Expire, GrantLease, LeaseTime};
 use baton_state_machine::{ApplyError, Effect, Lease, Response};
 
-use crate::world::{World, delete, everything, grant, leased, put, revoke};
+use crate::world::{World, delete, everything, expire, grant, leased, put, revoke};
 
 fn keys(world: &World, lease: i64) -> Vec<&[u8]> {
-    world
-        .state
-        .lease(lease)
-        .unwrap()
-        .keys
-        .iter()
-        .map(|key| &key[..])
-        .collect()
+    let keys = &world.state.lease(lease).unwrap().keys;
+    keys.iter().map(|key| &key[..]).collect()
 }
 
 #[test]
@@ -56,10 +50,8 @@ fn a_key_follows_the_lease_of_its_last_put() {
     world.apply(leased("a", "", 7));
     assert_eq!(keys(&world, 7), [b"a"]);
     world.apply(leased("a", "", 8));
-    assert_eq!(
-        (keys(&world, 7).len(), keys(&world, 8)),
-        (0, vec![&b"a"[..]])
-    );
+    assert!(keys(&world, 7).is_empty());
+    assert_eq!(keys(&world, 8), [b"a"]);
     world.apply(put("a", ""));
     assert!(keys(&world, 8).is_empty());
     world.apply(leased("a", "", 8));
@@ -77,11 +69,8 @@ fn a_revocation_deletes_the_keys_in_one_revision_in_key_order() {
     world.apply(put("kept", ""));
     let applied = world.apply(revoke(7));
     assert_eq!((applied.revision, applied.events.len()), (6, 1));
-    let deleted: Vec<_> = applied.events[0]
-        .events
-        .iter()
-        .map(|event| &event.kv.key[..])
-        .collect();
+    let events = applied.events[0].events.iter();
+    let deleted: Vec<_> = events.map(|event| &event.kv.key[..]).collect();
     assert_eq!(deleted, [b"a", b"b", b"c"]);
     assert_eq!(applied.effects, [Effect::LeaseRevoked { id: 7 }]);
     assert_eq!(world.keys(everything()), "kept");
@@ -97,44 +86,26 @@ fn revoking_a_lease_without_keys_creates_no_revision() {
 
 #[test]
 fn each_expired_lease_creates_one_revision() {
-    let mut world = World {
-        term: 3,
-        ..World::new()
-    };
+    let mut world = World::new();
+    world.term = 3;
     for (id, key) in [(7, "a"), (8, "b"), (9, "c")] {
         world.apply(grant(id, 60));
         world.apply(leased(key, "", id));
     }
-    let applied = world.apply(Expire {
-        term: 3,
-        lease_ids: vec![9, 1, 7, 9],
-        ..Expire::default()
-    });
-    let revisions: Vec<_> = applied
-        .events
-        .iter()
-        .map(|events| events.revision)
-        .collect();
-    assert_eq!(revisions, [5, 6]);
+    let applied = world.apply(expire(3, &[9, 1, 7, 9]));
+    let revisions = applied.events.iter().map(|events| events.revision);
+    assert_eq!(revisions.collect::<Vec<_>>(), [5, 6]);
     assert_eq!(world.state.lease_ids().collect::<Vec<_>>(), [8]);
 }
 
 #[test]
 fn an_expiry_from_a_deposed_leader_is_ignored() {
-    let mut world = World {
-        term: 3,
-        ..World::new()
-    };
+    let mut world = World::new();
+    world.term = 3;
     world.apply(grant(7, 60));
-    let applied = world.apply(Expire {
-        term: 2,
-        lease_ids: vec![7],
-        ..Expire::default()
-    });
-    assert_eq!(
-        (applied.outcome, applied.effects),
-        (Ok(Response::Done), vec![])
-    );
+    let applied = world.apply(expire(2, &[7]));
+    assert_eq!(applied.outcome, Ok(Response::Done));
+    assert_eq!(applied.effects, []);
     assert!(world.state.lease(7).is_some());
 }
 
@@ -194,8 +165,6 @@ fn end_leases_spares_a_lease_that_has_gained_a_key() {
     world.apply(EndLeases { leases });
     let left: Vec<i64> = world.state.leases_from(0).map(|(id, _)| id).collect();
     assert_eq!(left, [8]);
-    assert_eq!(
-        (world.value("left"), world.value("new")),
-        (None, Some(String::new()))
-    );
+    assert_eq!(world.value("left"), None);
+    assert_eq!(world.value("new").as_deref(), Some(""));
 }

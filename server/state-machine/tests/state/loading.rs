@@ -112,12 +112,8 @@ fn a_key_whose_lease_is_missing_is_rejected() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     world.apply(leased("a", "", 7));
-    let rows: Vec<_> = world
-        .rows
-        .all()
-        .filter(|(table, ..)| *table == Table::Rev)
-        .collect();
-    let loaded = State::load(&mut rows.into_iter());
+    let mut rows = world.rows.all().filter(|(table, ..)| *table == Table::Rev);
+    let loaded = State::load(&mut rows);
     assert!(matches!(
         loaded,
         Err(LoadError::LeaseMissing { lease: 7, .. })

@@ -7,20 +7,16 @@ use baton_state_machine::Effect;
 use crate::world::{World, put};
 
 fn membership(voters: &[u64], learners: &[u64]) -> Membership {
-    let node = |id: &u64| {
-        (
-            *id,
-            Node {
-                peer_urls: vec![format!("http://127.0.0.1:{id}")],
-                joins: false,
-            },
-        )
+    let node = |id: u64| Node {
+        peer_urls: vec![format!("http://127.0.0.1:{id}")],
+        joins: false,
     };
+    let members = voters.iter().chain(learners);
     Membership {
         configs: vec![Voters {
             ids: voters.to_vec(),
         }],
-        nodes: voters.iter().chain(learners).map(node).collect(),
+        nodes: members.map(|&id| (id, node(id))).collect(),
     }
 }
 
@@ -40,15 +36,18 @@ fn set(world: &mut World, membership: &Membership) -> Vec<Effect> {
     applied.effects
 }
 
+fn are_learners(world: &World) -> Vec<bool> {
+    let members = world.state.members().values();
+    members.map(|member| member.is_learner).collect()
+}
+
 #[test]
 fn a_joining_voter_is_not_listed_as_a_learner() {
     let mut world = World::new();
     let mut membership = membership(&[1], &[2, 3]);
     membership.nodes.get_mut(&3).expect("a node").joins = true;
     set(&mut world, &membership);
-    let members = world.state.members().values();
-    let learners: Vec<bool> = members.map(|member| member.is_learner).collect();
-    assert_eq!(learners, [false, true, false]);
+    assert_eq!(are_learners(&world), [false, true, false]);
 }
 
 #[test]
@@ -60,8 +59,7 @@ fn a_membership_sets_addresses_and_roles() {
     );
     let members = world.state.members();
     assert_eq!(members[&1].peer_ur_ls, ["http://127.0.0.1:1"]);
-    let learners: Vec<_> = members.values().map(|member| member.is_learner).collect();
-    assert_eq!(learners, [false, false, true]);
+    assert_eq!(are_learners(&world), [false, false, true]);
 }
 
 #[test]
@@ -77,13 +75,7 @@ fn a_voter_of_either_half_of_a_joint_membership_is_not_a_learner() {
     let mut joint = membership(&[1, 2, 3], &[]);
     joint.configs = vec![Voters { ids: vec![1] }, Voters { ids: vec![2] }];
     set(&mut world, &joint);
-    let learners: Vec<_> = world
-        .state
-        .members()
-        .values()
-        .map(|member| member.is_learner)
-        .collect();
-    assert_eq!(learners, [false, false, true]);
+    assert_eq!(are_learners(&world), [false, false, true]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use baton_state_machine::ApplyError;
 
-use crate::world::{World, compact, delete, everything, get, grant, leased, put, range};
+use crate::world::{World, compact, delete, everything, get, get_at, grant, leased, put, range};
 
 /// `a` to `e`; by modification `c d e a b`, by creation `a b c d e`.
 fn five_keys() -> World {
@@ -24,29 +24,18 @@ fn sorted(target: SortTarget, order: SortOrder, limit: i64) -> RangeRequest {
     }
 }
 
+/// Returns the number of pairs, the `more` flag and the count of the response.
+fn totals(world: &World, request: RangeRequest) -> (usize, bool, i64) {
+    let response = world.range(request).unwrap();
+    (response.kvs.len(), response.more, response.count)
+}
+
 #[test]
 fn a_limit_does_not_affect_the_count() {
     let world = five_keys();
-    let response = world
-        .range(RangeRequest {
-            limit: 2,
-            ..everything()
-        })
-        .unwrap();
-    assert_eq!(
-        (response.kvs.len(), response.more, response.count),
-        (2, true, 5)
-    );
-    let response = world
-        .range(RangeRequest {
-            limit: 5,
-            ..everything()
-        })
-        .unwrap();
-    assert_eq!(
-        (response.kvs.len(), response.more, response.count),
-        (5, false, 5)
-    );
+    let first = |limit| sorted(SortTarget::Key, SortOrder::None, limit);
+    assert_eq!(totals(&world, first(2)), (2, true, 5));
+    assert_eq!(totals(&world, first(5)), (5, false, 5));
 }
 
 #[test]
@@ -54,10 +43,8 @@ fn a_non_positive_limit_is_unlimited_and_the_maximum_does_not_overflow() {
     let world = five_keys();
     for limit in [0, -1, i64::MIN, i64::MAX] {
         for target in [SortTarget::Key, SortTarget::Mod] {
-            let response = world
-                .range(sorted(target, SortOrder::Descend, limit))
-                .unwrap();
-            assert_eq!((response.kvs.len(), response.more), (5, false));
+            let request = sorted(target, SortOrder::Descend, limit);
+            assert_eq!(totals(&world, request), (5, false, 5));
         }
     }
 }
@@ -74,79 +61,48 @@ fn filters_apply_before_the_limit_and_do_not_change_the_count() {
     let response = world.range(request.clone()).unwrap();
     assert_eq!(world.keys(request), "a d");
     assert_eq!((response.more, response.count), (true, 5));
-    assert_eq!(
-        world.keys(RangeRequest {
-            max_create_revision: 3,
-            ..everything()
-        }),
-        "a b"
-    );
-    assert_eq!(
-        world.keys(RangeRequest {
-            min_create_revision: 5,
-            ..everything()
-        }),
-        "d e"
-    );
+    let created = |min_create_revision, max_create_revision| RangeRequest {
+        min_create_revision,
+        max_create_revision,
+        ..everything()
+    };
+    assert_eq!(world.keys(created(0, 3)), "a b");
+    assert_eq!(world.keys(created(5, 0)), "d e");
 }
 
 #[test]
 fn sorting_applies_before_the_limit() {
     let world = five_keys();
-    assert_eq!(
-        world.keys(sorted(SortTarget::Mod, SortOrder::Ascend, 2)),
-        "c d"
-    );
-    assert_eq!(
-        world.keys(sorted(SortTarget::Mod, SortOrder::Descend, 2)),
-        "b a"
-    );
-    assert_eq!(
-        world.keys(sorted(SortTarget::Create, SortOrder::Descend, 1)),
-        "e"
-    );
-    assert_eq!(
-        world.keys(sorted(SortTarget::Key, SortOrder::Descend, 0)),
-        "e d c b a"
-    );
-    assert_eq!(
-        world.keys(sorted(SortTarget::Value, SortOrder::Descend, 3)),
-        "e d c"
-    );
-    assert_eq!(
-        world.keys(sorted(SortTarget::Version, SortOrder::Descend, 3)),
-        "a b c"
-    );
+    for (target, order, limit, expected) in [
+        (SortTarget::Mod, SortOrder::Ascend, 2, "c d"),
+        (SortTarget::Mod, SortOrder::Descend, 2, "b a"),
+        (SortTarget::Create, SortOrder::Descend, 1, "e"),
+        (SortTarget::Key, SortOrder::Descend, 0, "e d c b a"),
+        (SortTarget::Value, SortOrder::Descend, 3, "e d c"),
+        (SortTarget::Version, SortOrder::Descend, 3, "a b c"),
+    ] {
+        let keys = world.keys(sorted(target, order, limit));
+        assert_eq!(keys, expected, "{target:?} {order:?}");
+    }
 }
 
 #[test]
 fn a_sort_target_without_an_order_sorts_after_the_limit() {
     let world = five_keys();
-    assert_eq!(
-        world.keys(sorted(SortTarget::Mod, SortOrder::None, 0)),
-        "c d e a b"
-    );
-    assert_eq!(
-        world.keys(sorted(SortTarget::Mod, SortOrder::None, 2)),
-        "c a",
-        "of a, b and c"
-    );
+    let keys = |limit| world.keys(sorted(SortTarget::Mod, SortOrder::None, limit));
+    assert_eq!(keys(0), "c d e a b");
+    assert_eq!(keys(2), "c a", "of a, b and c");
 }
 
 #[test]
 fn count_only_has_no_pairs_and_no_more() {
     let world = five_keys();
-    let response = world
-        .range(RangeRequest {
-            count_only: true,
-            limit: 1,
-            ..range("b", "d")
-        })
-        .unwrap();
-    assert_eq!(
-        (response.kvs.len(), response.more, response.count),
-        (0, false, 2)
-    );
+    let request = RangeRequest {
+        count_only: true,
+        limit: 1,
+        ..range("b", "d")
+    };
+    assert_eq!(totals(&world, request), (0, false, 2));
 }
 
 #[test]
@@ -154,14 +110,11 @@ fn keys_only_leaves_out_the_values_and_keeps_the_leases() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     world.apply(leased("a", "1", 7));
-    let kv = world
-        .range(RangeRequest {
-            keys_only: true,
-            ..get("a")
-        })
-        .unwrap()
-        .kvs
-        .remove(0);
+    let request = RangeRequest {
+        keys_only: true,
+        ..get("a")
+    };
+    let kv = world.range(request).unwrap().kvs.remove(0);
     assert_eq!((kv.value.len(), kv.lease, kv.mod_revision), (0, 7, 2));
 }
 
@@ -171,20 +124,10 @@ fn a_past_revision_returns_the_values_at_that_revision() {
     world.apply(put("a", "1"));
     world.apply(put("a", "2"));
     world.apply(delete("a"));
-    let at = |revision| {
-        world
-            .range(RangeRequest {
-                revision,
-                ..get("a")
-            })
-            .unwrap()
-            .kvs
-    };
+    let at = |revision| world.range(get_at("a", revision)).unwrap().kvs;
     assert_eq!(at(1), vec![]);
-    assert_eq!(
-        (&at(2)[0].value[..], &at(3)[0].value[..]),
-        (&b"1"[..], &b"2"[..])
-    );
+    assert_eq!(at(2)[0].value, "1");
+    assert_eq!(at(3)[0].value, "2");
     assert_eq!(at(4), vec![]);
 }
 
@@ -192,14 +135,7 @@ fn a_past_revision_returns_the_values_at_that_revision() {
 fn future_and_compacted_revisions_are_rejected() {
     let mut world = five_keys();
     world.apply(compact(4));
-    let at = |revision| {
-        world
-            .range(RangeRequest {
-                revision,
-                ..get("a")
-            })
-            .map(|response| response.count)
-    };
+    let at = |revision| world.range(get_at("a", revision)).map(|found| found.count);
     assert_eq!(at(9), Err(ApplyError::FutureRevision));
     assert_eq!(at(i64::MAX), Err(ApplyError::FutureRevision));
     assert_eq!(at(3), Err(ApplyError::Compacted));
@@ -226,12 +162,8 @@ fn a_running_scan_does_not_see_later_writes() {
     world.apply(delete("c"));
     world.apply(put("d2", "new"));
     while !scan.step(&world.state, 1) {}
-    let values: Vec<_> = scan
-        .finish(&world.rows)
-        .kvs
-        .into_iter()
-        .map(|kv| kv.value)
-        .collect();
+    let kvs = scan.finish(&world.rows).kvs;
+    let values: Vec<_> = kvs.into_iter().map(|kv| kv.value).collect();
     assert_eq!(values, ["a", "b", "c", "d", "e"]);
 }
 

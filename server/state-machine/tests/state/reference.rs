@@ -1,7 +1,7 @@
 //! Compares the state machine with a naive reference model: a list of every change. The model serves a read by replaying the list, and
 //! rolls a transaction back by discarding a copy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -12,7 +12,6 @@ use baton_proto::etcdserverpb::{
     LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
     ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
-use baton_proto::log::Expire;
 use baton_proto::log::command::Op;
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{
@@ -25,7 +24,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::world::{IntoOp, Request, World, compact, grant, revoke};
+use crate::world::{IntoOp, Request, World, compact, expire, grant, revoke, when};
 
 type Pairs = BTreeMap<Bytes, KeyValue>;
 
@@ -38,6 +37,13 @@ struct Write {
 }
 
 impl Write {
+    fn kind(&self) -> EventKind {
+        match self.kv {
+            Some(_) => EventKind::Put,
+            None => EventKind::Delete,
+        }
+    }
+
     /// A creation has no previous pair, even if the same revision deleted the key first.
     fn is_creation(&self) -> bool {
         self.kv
@@ -72,13 +78,19 @@ impl Model {
         }
     }
 
+    fn writes_up_to(&self, revision: i64) -> impl Iterator<Item = &Write> {
+        let writes = self.history.iter();
+        writes.filter(move |write| write.rev.main <= revision)
+    }
+
+    fn writes_at(&self, revision: i64) -> impl Iterator<Item = &Write> {
+        let writes = self.history.iter();
+        writes.filter(move |write| write.rev.main == revision)
+    }
+
     fn pairs_at(&self, revision: i64) -> Pairs {
         let mut pairs = Pairs::new();
-        for write in self
-            .history
-            .iter()
-            .filter(|write| write.rev.main <= revision)
-        {
+        for write in self.writes_up_to(revision) {
             match &write.kv {
                 Some(kv) => pairs.insert(write.key.clone(), kv.clone()),
                 None => pairs.remove(&write.key),
@@ -100,11 +112,7 @@ impl Model {
 
     fn write(&mut self, key: &Bytes, kv: Option<KeyValue>) {
         let main = self.revision + 1;
-        let sub = self
-            .history
-            .iter()
-            .filter(|write| write.rev.main == main)
-            .count() as i64;
+        let sub = self.writes_at(main).count() as i64;
         self.history.push(Write {
             rev: Rev { main, sub },
             key: key.clone(),
@@ -257,16 +265,14 @@ impl Model {
     }
 
     fn txn(&mut self, txn: &TxnRequest, before: &Pairs) -> Result<TxnResponse, ApplyError> {
-        let succeeded = txn
-            .compare
-            .iter()
-            .all(|compare| Self::holds(before, compare));
-        let mut responses = Vec::new();
-        for op in if succeeded {
+        let succeeded = txn.compare.iter().all(|it| Self::holds(before, it));
+        let branch = if succeeded {
             &txn.success
         } else {
             &txn.failure
-        } {
+        };
+        let mut responses = Vec::new();
+        for op in branch {
             let response = match op.request.as_ref().expect("no empty operations here") {
                 InTxn::RequestRange(request) => {
                     if request.revision > self.revision {
@@ -383,15 +389,7 @@ impl Model {
     /// Returns the kind, pair and previous pair of each event.
     fn events(&self, revision: i64) -> Vec<(EventKind, KeyValue, Option<KeyValue>)> {
         let before = self.pairs_at(revision - 1);
-        let writes = self
-            .history
-            .iter()
-            .filter(|write| write.rev.main == revision);
-        let events = writes.map(|write| {
-            let kind = match write.kv {
-                Some(_) => EventKind::Put,
-                None => EventKind::Delete,
-            };
+        let events = self.writes_at(revision).map(|write| {
             let deleted = || KeyValue {
                 key: write.key.clone(),
                 mod_revision: revision,
@@ -399,7 +397,7 @@ impl Model {
             };
             let previous = before.get(&write.key).filter(|_| !write.is_creation());
             let kv = write.kv.clone().unwrap_or_else(deleted);
-            (kind, kv, previous.cloned())
+            (write.kind(), kv, previous.cloned())
         });
         events.collect()
     }
@@ -418,14 +416,9 @@ impl Model {
                     |other: &&Write| other.key == write.key && other.kv.as_ref() == Some(&kv);
                 self.history.iter().rfind(of_it).expect("written").rev
             });
-            let kind = if write.kv.is_some() {
-                EventKind::Put
-            } else {
-                EventKind::Delete
-            };
             past.push(PastEvent {
                 rev: write.rev,
-                kind,
+                kind: write.kind(),
                 key: write.key.clone(),
                 prev,
             });
@@ -445,35 +438,25 @@ impl Model {
     }
 
     fn hash(&self, revision: i64) -> HashKv {
-        let mut visible = BTreeSet::new();
-        for write in &self.history {
-            let mut of_key = self
-                .history
-                .iter()
-                .filter(|other| other.key == write.key && other.rev.main <= revision);
-            visible.extend(of_key.next_back().map(|last| last.rev));
+        // A later write of a key replaces the earlier ones.
+        let mut latest = BTreeMap::new();
+        for write in self.writes_up_to(revision) {
+            latest.insert(&write.key, write.rev);
         }
         let mut hashed = b"key".to_vec();
-        for write in self
-            .history
-            .iter()
-            .filter(|write| write.rev.main <= revision)
-        {
-            let still_there = visible.contains(&write.rev) && write.kv.is_some();
+        for write in self.writes_up_to(revision) {
+            let still_there = latest[&write.key] == write.rev && write.kv.is_some();
             if write.rev.main > self.compact_revision || still_there {
                 hashed.extend(write.rev.row_key());
                 match &write.kv {
                     Some(kv) => hashed.extend(kv.encode_to_vec()),
                     None => {
                         hashed.push(b't');
-                        let key = write.key.clone();
-                        hashed.extend(
-                            KeyValue {
-                                key,
-                                ..Default::default()
-                            }
-                            .encode_to_vec(),
-                        );
+                        let tombstone = KeyValue {
+                            key: write.key.clone(),
+                            ..Default::default()
+                        };
+                        hashed.extend(tombstone.encode_to_vec());
                     }
                 }
             }
@@ -497,13 +480,10 @@ struct Requests {
 
 impl Requests {
     fn key(&mut self) -> Bytes {
-        let len = self
-            .rng
-            .random_range(1..=if self.has_directories() { 4 } else { 2 });
-        (0..len)
-            .map(|_| *self.letters.choose(&mut self.rng).expect("letters"))
-            .collect::<Vec<u8>>()
-            .into()
+        let longest = if self.has_directories() { 4 } else { 2 };
+        let len = self.rng.random_range(1..=longest);
+        let letter = |_| *self.letters.choose(&mut self.rng).expect("letters");
+        (0..len).map(letter).collect()
     }
 
     fn has_directories(&self) -> bool {
@@ -555,10 +535,8 @@ impl Requests {
 
     fn value(&mut self) -> Bytes {
         let len = self.rng.random_range(0..4);
-        (0..len)
-            .map(|_| self.rng.random_range(b'x'..=b'z'))
-            .collect::<Vec<u8>>()
-            .into()
+        let letter = |_| self.rng.random_range(b'x'..=b'z');
+        (0..len).map(letter).collect()
     }
 
     fn range(&mut self) -> RangeRequest {
@@ -675,12 +653,7 @@ impl Requests {
             52..82 => self.txn(2).into(),
             82..90 => grant(self.rng.random_range(1..5), self.rng.random_range(1..99)).into(),
             90..94 => revoke(self.rng.random_range(1..5)).into(),
-            94..97 => Expire {
-                term: self.rng.random_range(1..3),
-                lease_ids: vec![1, 4, 2],
-                ..Expire::default()
-            }
-            .into(),
+            94..97 => expire(self.rng.random_range(1..3), &[1, 4, 2]).into(),
             _ => compact(self.some_revision()).into(),
         }
     }
@@ -713,25 +686,17 @@ impl Scans {
     }
 
     fn floor(&self) -> i64 {
-        self.0
-            .iter()
-            .map(|(scan, _)| scan.revision())
-            .min()
-            .unwrap_or(i64::MAX)
+        let revisions = self.0.iter().map(|(scan, _)| scan.revision());
+        revisions.min().unwrap_or(i64::MAX)
     }
 }
 
 fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
     let mut model = Model::new();
-    let mut world = World {
-        term: 1,
-        ..World::with_tiny_cache()
-    };
+    let mut world = World::with_tiny_cache();
     // With all values in memory.
-    let mut other = World {
-        term: 1,
-        ..World::new()
-    };
+    let mut other = World::new();
+    (world.term, other.term) = (1, 1);
     let mut scans = Scans(Vec::new());
     let mut compaction = CompactCursor::new();
     let mut requests = Requests {
@@ -764,11 +729,8 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
         }
         scans.step(&world, &mut requests.rng);
 
-        let read = TxnRequest {
-            compare: vec![requests.compare()],
-            success: vec![requests.range().op()],
-            failure: vec![],
-        };
+        let compare = vec![requests.compare()];
+        let read = when(compare, vec![requests.range().op()], vec![]);
         let pairs = model.now();
         assert_eq!(world.read_txn(&read), model.txn(&read, &pairs));
 
@@ -814,10 +776,7 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
     world.compact_physically();
     assert_eq!(left, world.rows.below(compacted));
     assert_eq!(world.rows.len_of(Table::Rev), model.kept());
-    assert_eq!(
-        State::load(&mut other.rows.all()).as_ref(),
-        Ok(&other.state)
-    );
+    assert_eq!(State::load(&mut other.rows.all()), Ok(other.state));
 }
 
 #[test]

@@ -1,17 +1,24 @@
 //! Tests of the v2 store. The server's tests cover the responses of the v2 API.
 
-use baton_proto::log::command::Op;
-use baton_proto::log::{Command, V2Action, V2Change, V2Expire};
+use baton_proto::log::{V2Action, V2Change, V2Expire};
 use baton_state_machine::v2::Listing;
 use baton_state_machine::{Effect, Response, State};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::world::{World, bytes};
+use crate::world::{World, bytes, command};
 
 const KEYS: [&str; 9] = [
     "/a", "/a/b", "/a/b/c", "/a/b-", "/a-", "/b/_c/d", "/b", "/b/_c", "",
 ];
+
+fn change(action: V2Action, key: &str) -> V2Change {
+    V2Change {
+        action: action.into(),
+        key: bytes(key),
+        ..V2Change::default()
+    }
+}
 
 fn random_change(random: &mut SmallRng, time: u64) -> V2Change {
     let actions = [
@@ -65,15 +72,14 @@ fn the_rows_contain_the_whole_tree() {
 fn nodes_expire_by_deadline_and_then_by_age() {
     let mut world = World::new();
     for (key, expiration) in [("/c", 5), ("/b", 7), ("/a", 7), ("/d", 8), ("/d/e", 6)] {
+        let action = match key {
+            "/d/e" => V2Action::Create,
+            _ => V2Action::Set,
+        };
         world.apply(V2Change {
-            action: match key {
-                "/d/e" => V2Action::Create.into(),
-                _ => V2Action::Set.into(),
-            },
-            key: bytes(key),
             dir: key == "/d",
             expiration: Some(expiration),
-            ..V2Change::default()
+            ..change(action, key)
         });
     }
     let expired = |world: &mut World, time| {
@@ -95,11 +101,7 @@ fn nodes_expire_by_deadline_and_then_by_age() {
 fn a_listing_has_each_directory_before_its_children() {
     let mut world = World::new();
     for key in ["/l/a/x", "/l/a-", "/l/_h/x", "/l/a/_h", "/l/B", "/l/a/y/z"] {
-        world.apply(V2Change {
-            action: V2Action::Set.into(),
-            key: bytes(key),
-            ..V2Change::default()
-        });
+        world.apply(change(V2Action::Set, key));
     }
     let list = |key: &str, is_recursive| {
         let nodes = world.state.v2().list(key.as_bytes(), is_recursive);
@@ -146,25 +148,16 @@ fn a_stepwise_listing_reflects_its_last_step() {
 #[test]
 fn a_listing_restarts_if_the_changes_exceed_the_history() {
     let mut state = State::new();
-    let change = |state: &mut State, action: V2Action, key: &str| {
-        let op = Op::V2Change(V2Change {
-            action: action.into(),
-            key: bytes(key),
-            ..V2Change::default()
-        });
-        let command = Command {
-            op: Some(op),
-            ..Command::default()
-        };
-        state.apply(1, &command, None);
+    let apply = |state: &mut State, action, key| {
+        state.apply(1, &command(change(action, key)), None);
     };
-    change(&mut state, V2Action::Set, "/a");
-    change(&mut state, V2Action::Set, "/b");
+    apply(&mut state, V2Action::Set, "/a");
+    apply(&mut state, V2Action::Set, "/b");
     let mut listing = Listing::new(bytes(""), true);
     assert_eq!(listing.step(state.v2(), 1), Ok(false));
-    change(&mut state, V2Action::Delete, "/a");
+    apply(&mut state, V2Action::Delete, "/a");
     for _ in 0..1001 {
-        change(&mut state, V2Action::Set, "/c");
+        apply(&mut state, V2Action::Set, "/c");
     }
     assert_eq!(listing.step(state.v2(), 10), Ok(true));
     assert_eq!(Ok(listing.into_nodes()), state.v2().list(b"", true));

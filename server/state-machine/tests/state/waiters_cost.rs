@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use baton_proto::etcdserverpb::{RangeRequest, TxnRequest};
-use baton_proto::log::Command;
 
-use crate::world::{IntoOp, Request, World, delete, if_created, put};
+use crate::world::{IntoOp, Request, World, command, delete, if_created, put};
 
 const NAME: (&str, &str) = ("locks/nightly/", "locks/nightly0");
 const REPETITIONS: u32 = 200;
@@ -48,22 +47,18 @@ fn try_lock(key: &str) -> TxnRequest {
 }
 
 fn apply(world: &mut World, request: impl Into<Request>) {
-    let command = Command {
-        op: request.into().0,
-        ..Command::default()
-    };
-    let applied = world.state.apply(1, &command, Some(&world.rows));
+    let applied = world.state.apply(1, &command(request), Some(&world.rows));
     black_box(applied.outcome.expect("it is valid"));
 }
 
 /// Returns the mean duration of an operation in microseconds.
-fn mean(mut one: impl FnMut(u32)) -> f64 {
+fn mean(repetitions: u32, one: impl FnMut(u32)) -> f64 {
     #[allow(clippy::disallowed_methods, reason = "benchmark")]
     let started = Instant::now();
-    (0..REPETITIONS).for_each(&mut one);
+    (0..repetitions).for_each(one);
     #[allow(clippy::disallowed_methods, reason = "benchmark")]
     let took: Duration = started.elapsed();
-    took.as_secs_f64() * 1e6 / f64::from(REPETITIONS)
+    took.as_secs_f64() * 1e6 / f64::from(repetitions)
 }
 
 #[test]
@@ -77,15 +72,19 @@ fn waiters_cost() {
             apply(&mut world, put(&format!("{}{waiter:016x}", NAME.0), ""));
         }
         let newcomer = |n: u32| format!("{}f{n:015x}", NAME.0);
-        let acquired = mean(|n| apply(&mut world, acquire(&newcomer(n))));
+        let acquired = mean(REPETITIONS, |n| apply(&mut world, acquire(&newcomer(n))));
         let revision = world.state.revision();
-        let looked = mean(|n| {
+        let looked = mean(REPETITIONS, |n| {
             let request = predecessor(revision - i64::from(n));
             black_box(world.range(request).expect("a range"));
         });
-        let tried = mean(|n| apply(&mut world, try_lock(&format!("{}e{n}", NAME.0))));
-        let released = mean(|n| apply(&mut world, delete(&newcomer(n))));
-        let written = mean(|n| apply(&mut world, put(&format!("plain-{n}"), "v")));
+        let tried = mean(REPETITIONS, |n| {
+            apply(&mut world, try_lock(&format!("{}e{n}", NAME.0)))
+        });
+        let released = mean(REPETITIONS, |n| apply(&mut world, delete(&newcomer(n))));
+        let written = mean(REPETITIONS, |n| {
+            apply(&mut world, put(&format!("plain-{n}"), "v"))
+        });
         println!(
             "{waiters:7} {acquired:8.1} {looked:12.1} {tried:9.1} {released:8.1} {written:5.1}"
         );
@@ -99,20 +98,10 @@ fn puts_cost() {
     let keys = 500_000;
     for (shape, prefix) in [("no directory", "key-"), ("one directory", "dir/key-")] {
         let mut world = World::new();
-        let mut run = |what| {
-            #[allow(clippy::disallowed_methods, reason = "benchmark")]
-            let started = Instant::now();
-            for n in 0..keys {
-                apply(
-                    &mut world,
-                    put(&format!("{prefix}{:08}", n * 7919 % keys), "v"),
-                );
-            }
-            #[allow(clippy::disallowed_methods, reason = "benchmark")]
-            let took = started.elapsed().as_secs_f64() * 1e9 / f64::from(keys);
+        for what in ["create", "overwrite"] {
+            let key = |n: u32| format!("{prefix}{:08}", n * 7919 % keys);
+            let took = 1e3 * mean(keys, |n| apply(&mut world, put(&key(n), "v")));
             println!("{shape}: {what} {took:.0} ns per put");
-        };
-        run("create");
-        run("overwrite");
+        }
     }
 }

@@ -28,14 +28,11 @@ pub struct Rows(BTreeMap<(Table, Bytes), Bytes>);
 impl Rows {
     pub fn write(&mut self, changes: &[RowChange]) {
         for RowChange { table, key, value } in changes {
+            let row = (*table, key.clone());
             match value {
-                Some(value) => self.0.insert((*table, key.clone()), value.clone()),
-                None => Some(
-                    self.0
-                        .remove(&(*table, key.clone()))
-                        .expect("a removed row exists"),
-                ),
-            };
+                Some(value) => drop(self.0.insert(row, value.clone())),
+                None => drop(self.0.remove(&row).expect("a removed row exists")),
+            }
         }
     }
 
@@ -118,11 +115,10 @@ impl World {
     /// Applies a command and checks the invariants that hold for every entry.
     pub fn apply(&mut self, op: impl Into<Request>) -> Applied {
         let command = Command {
-            op: op.into().0,
             caller: self.caller.clone(),
             time: self.time,
             level: self.level,
-            ..Default::default()
+            ..command(op)
         };
         let before = self.state.revision();
         let applied = self
@@ -130,16 +126,9 @@ impl World {
             .apply_reading(self.term, &command, &self.rows, true);
         self.rows.write(&applied.rows);
         assert_eq!(applied.revision, self.state.revision());
-        let revisions: Vec<i64> = applied
-            .events
-            .iter()
-            .map(|events| events.revision)
-            .collect();
-        assert_eq!(
-            revisions,
-            (before + 1..=applied.revision).collect::<Vec<_>>(),
-            "revisions without a gap"
-        );
+        let revisions = applied.events.iter().map(|events| events.revision);
+        let expected = Vec::from_iter(before + 1..=applied.revision);
+        assert_eq!(Vec::from_iter(revisions), expected, "a gap in revisions");
         if applied.outcome.is_err() {
             assert!(
                 applied.rows.is_empty() && applied.effects.is_empty() && applied.events.is_empty()
@@ -287,6 +276,13 @@ request! {
     EndLeases => EndLeases,
 }
 
+pub fn command(op: impl Into<Request>) -> Command {
+    Command {
+        op: op.into().0,
+        ..Command::default()
+    }
+}
+
 pub fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
@@ -306,10 +302,31 @@ pub fn leased(key: &str, value: &str, lease: i64) -> PutRequest {
     }
 }
 
+pub fn with_previous(put: PutRequest) -> PutRequest {
+    PutRequest {
+        prev_kv: true,
+        ..put
+    }
+}
+
+pub fn ignoring_value(put: PutRequest) -> PutRequest {
+    PutRequest {
+        ignore_value: true,
+        ..put
+    }
+}
+
 pub fn get(key: &str) -> RangeRequest {
     RangeRequest {
         key: bytes(key),
         ..Default::default()
+    }
+}
+
+pub fn get_at(key: &str, revision: i64) -> RangeRequest {
+    RangeRequest {
+        revision,
+        ..get(key)
     }
 }
 
@@ -349,6 +366,27 @@ pub fn grant(id: i64, ttl: i64) -> LeaseGrantRequest {
 
 pub fn revoke(id: i64) -> LeaseRevokeRequest {
     LeaseRevokeRequest { id }
+}
+
+pub fn expire(term: u64, lease_ids: &[i64]) -> Expire {
+    Expire {
+        term,
+        lease_ids: lease_ids.to_vec(),
+        ..Expire::default()
+    }
+}
+
+pub fn when(compare: Vec<Compare>, success: Vec<RequestOp>, failure: Vec<RequestOp>) -> TxnRequest {
+    TxnRequest {
+        compare,
+        success,
+        failure,
+    }
+}
+
+/// Returns a transaction without conditions.
+pub fn txn(ops: impl Into<Vec<RequestOp>>) -> TxnRequest {
+    when(vec![], ops.into(), vec![])
 }
 
 pub fn if_created(key: &str, range_end: &str, create_revision: i64) -> Compare {

@@ -3,15 +3,16 @@
 use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use baton_state_machine::{ApplyError, EventKind, Response};
 
-use crate::world::{Request, World, bytes, compact, delete, delete_range, grant, leased, put};
+use crate::world::{
+    Request, World, bytes, compact, delete, delete_range, grant, ignoring_value, leased, put,
+    with_previous,
+};
 
 #[test]
 fn a_fresh_store_is_at_revision_1_and_never_compacted() {
     let world = World::new();
-    assert_eq!(
-        (world.state.revision(), world.state.compact_revision()),
-        (1, -1)
-    );
+    assert_eq!(world.state.revision(), 1);
+    assert_eq!(world.state.compact_revision(), -1);
 }
 
 #[test]
@@ -40,26 +41,19 @@ fn version_and_create_revision_restart_after_a_delete() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     world.apply(put("a", "2"));
-    assert_eq!(
-        (world.kv("a").create_revision, world.kv("a").version),
-        (2, 2)
-    );
+    assert_eq!(world.kv("a").create_revision, 2);
+    assert_eq!(world.kv("a").version, 2);
     world.apply(delete("a"));
     world.apply(put("a", "3"));
-    assert_eq!(
-        (world.kv("a").create_revision, world.kv("a").version),
-        (5, 1)
-    );
+    assert_eq!(world.kv("a").create_revision, 5);
+    assert_eq!(world.kv("a").version, 1);
 }
 
 #[test]
 fn a_put_reports_the_previous_pair_only_if_asked() {
     let mut world = World::new();
     world.apply(put("a", "1"));
-    let asked = PutRequest {
-        prev_kv: true,
-        ..put("a", "2")
-    };
+    let asked = with_previous(put("a", "2"));
     let before = world.kv("a");
     let Ok(Response::Put(response)) = world.apply(asked).outcome else {
         panic!("rejected")
@@ -88,22 +82,15 @@ fn ignore_value_keeps_the_value_and_ignore_lease_the_lease() {
     world.apply(grant(7, 60));
     world.apply(grant(8, 60));
     world.apply(leased("a", "1", 7));
-    world.apply(PutRequest {
-        ignore_value: true,
-        ..leased("a", "", 8)
-    });
-    assert_eq!(
-        (world.kv("a").lease, world.value("a").as_deref()),
-        (8, Some("1"))
-    );
+    world.apply(ignoring_value(leased("a", "", 8)));
+    assert_eq!(world.kv("a").lease, 8);
+    assert_eq!(world.value("a").as_deref(), Some("1"));
     world.apply(PutRequest {
         ignore_lease: true,
         ..put("a", "2")
     });
-    assert_eq!(
-        (world.kv("a").lease, world.value("a").as_deref()),
-        (8, Some("2"))
-    );
+    assert_eq!(world.kv("a").lease, 8);
+    assert_eq!(world.value("a").as_deref(), Some("2"));
 }
 
 #[test]
