@@ -160,8 +160,8 @@ fn command_without_bootstrap_flags(member: &Member) -> Command {
     command
 }
 
-/// Runs a command that must fail at startup, and returns the error from its last log line.
-async fn startup_error(command: Command) -> Result<String> {
+/// Asserts that a command fails at startup, and that the error in its last log line contains all `parts`.
+async fn assert_startup_fails(command: Command, parts: &[&str]) -> Result {
     let mut command = tokio::process::Command::from(command);
     let output = command.kill_on_drop(true).output();
     let output = tokio::time::timeout(TIMEOUT, output).await??;
@@ -170,49 +170,48 @@ async fn startup_error(command: Command) -> Result<String> {
     let last = stderr.lines().last().expect("a last line");
     let line: serde_json::Value = serde_json::from_str(last).expect("a line of JSON");
     assert_eq!(line["level"], "error", "{last}");
-    Ok(line["error"].as_str().expect("an error").to_owned())
-}
-
-fn assert_contains_all(reason: &str, parts: &[&str]) {
+    let reason = line["error"].as_str().expect("an error");
     for part in parts {
         assert!(reason.contains(part), "{part:?} is not in {reason:?}");
     }
+    Ok(())
 }
 
 /// Returns a single-member cluster that has some keys and was killed.
-async fn killed_single_member(program: &Program) -> Result<Cluster> {
-    let mut cluster = Cluster::start(program, 1).await?;
+async fn killed_single_member() -> Result<Cluster> {
+    let mut cluster = Cluster::start(&batond(), 1).await?;
     fill(&cluster.members[0], "key", 20).await?;
     cluster.members[0].kill();
     Ok(cluster)
+}
+
+/// Kills the only member, applies `damage` to its files, and asserts that it restarts with the same keys.
+async fn assert_restart_keeps_keys(cluster: &mut Cluster, damage: fn(&Member) -> Result) -> Result {
+    let before = hash(&cluster.members[0]).await?.hash;
+    cluster.members[0].kill();
+    damage(&cluster.members[0])?;
+    cluster.members[0].start()?;
+    cluster.ready().await?;
+    assert_eq!(hash(&cluster.members[0]).await?.hash, before);
+    Ok(())
 }
 
 #[tokio::test]
 async fn a_lost_state_is_rebuilt_from_the_log() -> Result {
     let mut cluster = Cluster::start(&batond(), 1).await?;
     fill(&cluster.members[0], "key", 20).await?;
-    let before = hash(&cluster.members[0]).await?.hash;
-    cluster.members[0].kill();
-    remove_state(&cluster.members[0])?;
-    cluster.members[0].start()?;
-    cluster.ready().await?;
-    assert_eq!(hash(&cluster.members[0]).await?.hash, before);
-    Ok(())
+    assert_restart_keeps_keys(&mut cluster, remove_state).await
 }
 
 #[tokio::test]
 async fn a_corrupt_state_is_rebuilt_from_the_log() -> Result {
     let mut cluster = Cluster::start(&batond(), 1).await?;
     fill(&cluster.members[0], "key", 20).await?;
-    let before = hash(&cluster.members[0]).await?.hash;
-    cluster.members[0].kill();
-    for path in in_member_dir(&cluster.members[0], "state-") {
-        corrupt(&path)?;
-    }
-    cluster.members[0].start()?;
-    cluster.ready().await?;
-    assert_eq!(hash(&cluster.members[0]).await?.hash, before);
-    Ok(())
+    assert_restart_keeps_keys(&mut cluster, |member| {
+        let states = in_member_dir(member, "state-");
+        states.iter().try_for_each(|path| corrupt(path))
+    })
+    .await
 }
 
 #[tokio::test]
@@ -221,9 +220,8 @@ async fn a_single_member_with_a_lost_state_and_a_purged_log_advises_a_restore() 
     fill_until_purged(&cluster.members[0]).await?;
     cluster.members[0].terminate().await?;
     remove_state(&cluster.members[0])?;
-    let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["the state store is missing", "restore a backup"]);
-    Ok(())
+    let parts = ["the state store is missing", "restore a backup"];
+    assert_startup_fails(cluster.members[0].command(), &parts).await
 }
 
 #[tokio::test]
@@ -235,15 +233,15 @@ async fn a_single_member_with_a_purged_log_leaves_its_corrupt_state_untouched() 
     corrupt(&state)?;
     let version_file = || fs::read(state.join("version"));
     let before = version_file()?;
-    let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["is damaged", "Nothing was changed", "backup"]);
+    let parts = ["is damaged", "Nothing was changed", "backup"];
+    assert_startup_fails(cluster.members[0].command(), &parts).await?;
     assert_eq!(version_file()?, before);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_partially_created_state_is_recreated() -> Result {
-    let mut cluster = killed_single_member(&batond()).await?;
+    let mut cluster = killed_single_member().await?;
     let state = in_member_dir(&cluster.members[0], "state-").remove(0);
     // The version file is written last.
     fs::remove_file(state.join("version"))?;
@@ -288,34 +286,32 @@ async fn a_lost_state_is_fetched_from_the_peers_recorded_in_the_data_directory()
 
 #[tokio::test]
 async fn a_corrupt_wal_is_reported_with_file_and_offset() -> Result {
-    let cluster = killed_single_member(&batond()).await?;
+    let cluster = killed_single_member().await?;
     let segment = first_segment(&cluster.members[0]);
     let mut content = fs::read(&segment)?;
     content[600] ^= 1;
     fs::write(&segment, content)?;
-    let reason = startup_error(cluster.members[0].command()).await?;
     let name = segment.file_name().expect("a name").to_string_lossy();
-    assert_contains_all(&reason, &[&name, "at byte 512", "Nothing was changed"]);
-    Ok(())
+    let parts = [&name, "at byte 512", "Nothing was changed"];
+    assert_startup_fails(cluster.members[0].command(), &parts).await
 }
 
 #[tokio::test]
 async fn a_missing_wal_prevents_startup() -> Result {
-    let cluster = killed_single_member(&batond()).await?;
+    let cluster = killed_single_member().await?;
     let log = cluster.members[0].data_directory().join("member/log");
     fs::remove_dir_all(log)?;
-    let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["the WAL is missing", "restore any copy"]);
-    Ok(())
+    let parts = ["the WAL is missing", "restore any copy"];
+    assert_startup_fails(cluster.members[0].command(), &parts).await
 }
 
 #[tokio::test]
 async fn a_single_member_starts_once_its_corrupt_identity_file_is_removed() -> Result {
-    let mut cluster = killed_single_member(&batond()).await?;
+    let mut cluster = killed_single_member().await?;
     let meta = cluster.members[0].data_directory().join("member/meta.json");
     fs::write(&meta, "{")?;
-    let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["meta.json", "remove the file"]);
+    let parts = ["meta.json", "remove the file"];
+    assert_startup_fails(cluster.members[0].command(), &parts).await?;
     fs::remove_file(&meta)?;
     cluster.members[0].start()?;
     cluster.ready().await
@@ -325,31 +321,26 @@ async fn a_single_member_starts_once_its_corrupt_identity_file_is_removed() -> R
 async fn an_interrupted_bootstrap_requires_the_same_flags() -> Result {
     let cluster = Cluster::new(&batond(), 1)?;
     let mut data_dir = DataDir::open(cluster.members[0].data_directory())?;
-    drop(Log::open(
-        data_dir.log_disk(),
-        LogOptions::default(),
-        Driver::Thread,
-    )?);
+    let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
+    drop(log);
     data_dir.claim(Identity {
         cluster_id: 1,
         member_id: 2,
     })?;
     drop(data_dir);
-    let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["belongs to member 2", "--initial-cluster-token"]);
-    Ok(())
+    let parts = ["belongs to member 2", "--initial-cluster-token"];
+    assert_startup_fails(cluster.members[0].command(), &parts).await
 }
 
 #[tokio::test]
 async fn a_data_directory_of_a_newer_format_is_rejected() -> Result {
-    let cluster = killed_single_member(&batond()).await?;
+    let cluster = killed_single_member().await?;
     let meta = cluster.members[0].data_directory().join("member/meta.json");
     let mut content: serde_json::Value = serde_json::from_slice(&fs::read(&meta)?)?;
     content["format"] = 1000.into();
     fs::write(&meta, content.to_string())?;
-    let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["format 1000", "run the version that wrote it"]);
-    Ok(())
+    let parts = ["format 1000", "run the version that wrote it"];
+    assert_startup_fails(cluster.members[0].command(), &parts).await
 }
 
 #[tokio::test]
@@ -359,9 +350,7 @@ async fn a_second_process_on_the_same_data_directory_is_rejected() -> Result {
     let mut command = two.members[0].command();
     let data = one.members[0].data_directory();
     command.arg(format!("--data-dir={}", data.display()));
-    let reason = startup_error(command).await?;
-    assert_contains_all(&reason, &["in use by another process"]);
-    Ok(())
+    assert_startup_fails(command, &["in use by another process"]).await
 }
 
 #[tokio::test]
@@ -402,11 +391,8 @@ async fn a_member_that_lost_its_data_directory_cannot_rejoin_under_its_id() -> R
     fill(&cluster.members[0], "key", 5).await?;
     cluster.members[2].kill();
     fs::remove_dir_all(cluster.members[2].data_directory())?;
-    let reason = startup_error(cluster.members[2].command()).await?;
-    assert_contains_all(
-        &reason,
-        &["already served in this cluster", "batonctl member replace"],
-    );
+    let parts = ["already served in this cluster", "batonctl member replace"];
+    assert_startup_fails(cluster.members[2].command(), &parts).await?;
     fill(&cluster.members[0], "later", 5).await
 }
 
@@ -516,12 +502,6 @@ async fn repeated_defragmentation_does_not_grow_the_state_store() -> Result {
     Ok(())
 }
 
-/// Returns the error message of a put that must fail.
-async fn rejected_put(member: &Member) -> String {
-    let outcome = put(&member.client(), "one more", "value").await;
-    outcome.expect_err("a put").message().to_owned()
-}
-
 #[tokio::test]
 async fn an_exceeded_quota_rejects_writes_until_space_is_freed_and_the_alarm_disarmed() -> Result {
     const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
@@ -550,11 +530,9 @@ async fn an_exceeded_quota_rejects_writes_until_space_is_freed_and_the_alarm_dis
     };
     client.kv().delete_range(everything).await?;
     compact(&client, revision(&client).await?).await?;
-    assert_eq!(
-        rejected_put(member).await,
-        NO_SPACE,
-        "the alarm is still raised"
-    );
+    let outcome = put(&member.client(), "one more", "value").await;
+    let error = outcome.expect_err("a put");
+    assert_eq!(error.message(), NO_SPACE, "the alarm is still raised");
 
     let disarm = pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Deactivate.into(),
@@ -730,10 +708,5 @@ async fn disk_space_is_reclaimed_automatically_after_a_compaction() -> Result {
     };
     tokio::time::timeout(TIMEOUT, reclaimed).await??;
     fill(&cluster.members[0], "later", 5).await?;
-    let before = hash(&cluster.members[0]).await?.hash;
-    cluster.members[0].kill();
-    cluster.members[0].start()?;
-    cluster.ready().await?;
-    assert_eq!(hash(&cluster.members[0]).await?.hash, before);
-    Ok(())
+    assert_restart_keeps_keys(&mut cluster, |_| Ok(())).await
 }

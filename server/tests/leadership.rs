@@ -4,25 +4,24 @@ mod sim_cluster;
 mod stalled_apply;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
+use baton_proto::etcdserverpb::MoveLeaderRequest;
 use baton_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use baton_proto::etcdserverpb::{MoveLeaderRequest, PutRequest};
 use baton_proto::peer::{LeaseRenewRequest, call};
 use batond::core::proposal::INTERNAL_CALLER;
 use batond::core::{Core, ProposeError};
 use batond::raft::seeded;
 use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-use sim_cluster::{Cluster, ELECTION, MEMBERS, services, with_cluster};
+use sim_cluster::{
+    Cluster, ELECTION, MEMBERS, put_request, services, successor, with_cluster, with_seeds,
+};
 
 async fn put(core: &Core, key: &str) -> Result<(), ProposeError> {
-    let put = PutRequest {
-        key: key.as_bytes().to_vec().into(),
-        ..PutRequest::default()
-    };
+    let put = put_request(key.to_owned());
     core.propose(INTERNAL_CALLER, put).await.map(|_| ())
 }
 
@@ -34,64 +33,58 @@ fn leader_and_term(cluster: &Cluster, member: u64) -> (u64, u64) {
 
 #[test]
 fn a_rejoining_member_does_not_disrupt_the_leader() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let leader = cluster.leader();
-            let term = cluster.core(leader).unwrap().raft_status().term;
-            let isolated = leader % MEMBERS + 1;
-            cluster.isolate(isolated);
-            tokio::time::sleep(20 * ELECTION).await;
-            cluster.heal();
-            tokio::time::sleep(5 * ELECTION).await;
-            for (id, core) in cluster.cores() {
-                let status = core.raft_status();
-                assert_eq!((status.leader, status.term), (leader, term), "member {id}");
-            }
-        });
-    }
+    with_seeds(5, |_, cluster| async move {
+        let leader = cluster.leader();
+        let term = cluster.core(leader).unwrap().raft_status().term;
+        let isolated = leader % MEMBERS + 1;
+        cluster.isolate(isolated);
+        sleep(20 * ELECTION).await;
+        cluster.heal();
+        sleep(5 * ELECTION).await;
+        for (id, core) in cluster.cores() {
+            let status = core.raft_status();
+            assert_eq!((status.leader, status.term), (leader, term), "member {id}");
+        }
+    });
 }
 
 #[test]
 fn a_leader_that_can_send_but_not_receive_is_replaced() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let deaf = cluster.leader();
-            cluster.net.cut(|_, b| b == deaf);
-            let other = cluster.core(deaf % MEMBERS + 1).unwrap();
-            let mut leadership = other.leadership();
-            let replaced = leadership.wait_for(|l| l.leader != 0 && l.leader != deaf);
-            let replaced = tokio::time::timeout(10 * ELECTION, replaced).await.is_ok();
-            assert!(replaced, "seed {seed} kept its deaf leader");
-            other.read_barrier().await.expect("the others serve reads");
-            let core = cluster.core(deaf).unwrap();
-            let read = core.read_barrier().await;
-            assert!(
-                read.is_err(),
-                "a member that receives nothing cannot confirm a read index"
-            );
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        let deaf = cluster.leader();
+        cluster.net.cut(|_, b| b == deaf);
+        let other = cluster.core(deaf % MEMBERS + 1).unwrap();
+        let replaced = timeout(10 * ELECTION, successor(&other, deaf))
+            .await
+            .is_ok();
+        assert!(replaced, "seed {seed} kept its deaf leader");
+        other.read_barrier().await.expect("the others serve reads");
+        let core = cluster.core(deaf).unwrap();
+        let read = core.read_barrier().await;
+        assert!(
+            read.is_err(),
+            "a member that receives nothing cannot confirm a read index"
+        );
+    });
 }
 
 #[test]
 fn a_leader_partitioned_right_after_its_election_steps_down() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            cluster.crash(cluster.leader()).await;
-            let elected = loop {
-                let mut cores = cluster.cores().into_iter();
-                if let Some((id, _)) = cores.find(|(id, c)| c.leadership().borrow().leader == *id) {
-                    break id;
-                }
-                tokio::time::sleep(Duration::from_micros(50)).await;
-            };
-            cluster.isolate(elected);
-            let mut leadership = cluster.core(elected).unwrap().leadership();
-            let stepped_down = leadership.wait_for(|l| l.leader != elected);
-            let stepped_down = tokio::time::timeout(5 * ELECTION, stepped_down).await;
-            assert!(stepped_down.is_ok(), "seed {seed}: member {elected}");
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        cluster.crash(cluster.leader()).await;
+        let elected = loop {
+            let mut cores = cluster.cores().into_iter();
+            if let Some((id, _)) = cores.find(|(id, c)| c.leadership().borrow().leader == *id) {
+                break id;
+            }
+            sleep(Duration::from_micros(50)).await;
+        };
+        cluster.isolate(elected);
+        let mut leadership = cluster.core(elected).unwrap().leadership();
+        let stepped_down = leadership.wait_for(|l| l.leader != elected);
+        let stepped_down = timeout(5 * ELECTION, stepped_down).await;
+        assert!(stepped_down.is_ok(), "seed {seed}: member {elected}");
+    });
 }
 
 #[test]
@@ -104,15 +97,12 @@ fn a_leadership_transfer_fails_if_another_member_is_elected() {
         let mut client = MaintenanceClient::new(services(&cluster, old));
         let request = MoveLeaderRequest { target_id: target };
         let moving = tokio::spawn(async move { client.move_leader(request).await });
-        tokio::time::sleep(ELECTION / 10).await;
+        sleep(ELECTION / 10).await;
         let cut_off = [old, target];
         cluster
             .net
             .cut(|a, b| cut_off.contains(&a) || cut_off.contains(&b));
-        let mut leadership = other.leadership();
-        let elected = leadership.wait_for(|l| l.leader != 0 && l.leader != old);
-        let next = elected.await.expect("another leader").leader;
-        assert_ne!(next, target);
+        assert_ne!(successor(&other, old).await, target);
         cluster.isolate(target);
         let moved = moving.await.expect("a response");
         moved.expect_err("a different member became leader");
@@ -121,146 +111,128 @@ fn a_leadership_transfer_fails_if_another_member_is_elected() {
 
 #[test]
 fn a_leader_that_reaches_only_one_member_is_replaced() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let old = cluster.leader();
-            let bridge = old % MEMBERS + 1;
-            // Every member reaches the bridge, and the old leader reaches only the bridge.
-            cluster
-                .net
-                .cut(|a, b| (a == old || b == old) && a != bridge && b != bridge);
-            let other = cluster.core(bridge % MEMBERS + 1).unwrap();
-            let served = tokio::time::timeout(20 * ELECTION, async {
-                while other.read_barrier().await.is_err() {}
-            });
-            assert!(
-                served.await.is_ok(),
-                "seed {seed}: the connected quorum must serve reads"
-            );
+    with_seeds(5, |seed, cluster| async move {
+        let old = cluster.leader();
+        let bridge = old % MEMBERS + 1;
+        // Every member reaches the bridge, and the old leader reaches only the bridge.
+        cluster
+            .net
+            .cut(|a, b| (a == old || b == old) && a != bridge && b != bridge);
+        let other = cluster.core(bridge % MEMBERS + 1).unwrap();
+        let served = timeout(20 * ELECTION, async {
+            while other.read_barrier().await.is_err() {}
         });
-    }
+        assert!(
+            served.await.is_ok(),
+            "seed {seed}: the connected quorum must serve reads"
+        );
+    });
 }
 
 #[test]
 fn a_leader_that_accepts_no_connections_still_serves() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let leader = cluster.leader();
-            let before = leader_and_term(&cluster, leader);
-            cluster.net.cut_addresses(BTreeSet::from([leader]));
-            for (id, core) in cluster.cores() {
-                let written = tokio::time::timeout(3 * ELECTION, put(&core, "key"));
-                written.await.expect("in time").expect("a put");
-                let read = tokio::time::timeout(ELECTION, core.read_barrier());
-                read.await.expect("in time").expect("a read");
-                assert_eq!(
-                    leader_and_term(&cluster, id),
-                    before,
-                    "seed {seed}, member {id}"
-                );
-            }
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        let leader = cluster.leader();
+        let before = leader_and_term(&cluster, leader);
+        cluster.net.cut_addresses(BTreeSet::from([leader]));
+        for (id, core) in cluster.cores() {
+            let written = timeout(3 * ELECTION, put(&core, "key"));
+            written.await.expect("in time").expect("a put");
+            let read = timeout(ELECTION, core.read_barrier());
+            read.await.expect("in time").expect("a read");
+            let after = leader_and_term(&cluster, id);
+            assert_eq!(after, before, "seed {seed}, member {id}");
+        }
+    });
 }
 
 #[test]
 fn renewals_reach_a_leader_that_accepts_no_connections() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let leader = cluster.leader();
-            let term = cluster.core(leader).unwrap().raft_status().term;
-            let renewals = || {
-                let followers = cluster.cores().into_iter().filter(|(id, _)| *id != leader);
-                let renew = call::Question::LeaseRenew(LeaseRenewRequest { id: 7, term });
-                let renewals = followers.map(|(_, core)| {
-                    let renew = renew.clone();
-                    async move { core.forward_to_leader(renew).await }
-                });
-                tokio::time::timeout(ELECTION, join_all(renewals))
-            };
-            for response in renewals().await.expect("in time") {
-                response.expect("a response");
-            }
-            cluster.net.cut_addresses(BTreeSet::from([leader]));
-            for response in renewals().await.expect("in time, too") {
-                response.expect("a response");
-            }
-        });
-    }
+    with_seeds(5, |_, cluster| async move {
+        let leader = cluster.leader();
+        let term = cluster.core(leader).unwrap().raft_status().term;
+        let renewals = || {
+            let followers = cluster.cores().into_iter().filter(|(id, _)| *id != leader);
+            let renew = call::Question::LeaseRenew(LeaseRenewRequest { id: 7, term });
+            let renewals = followers.map(|(_, core)| {
+                let renew = renew.clone();
+                async move { core.forward_to_leader(renew).await }
+            });
+            timeout(ELECTION, join_all(renewals))
+        };
+        for response in renewals().await.expect("in time") {
+            response.expect("a response");
+        }
+        cluster.net.cut_addresses(BTreeSet::from([leader]));
+        for response in renewals().await.expect("in time, too") {
+            response.expect("a response");
+        }
+    });
 }
 
 #[test]
 fn a_member_partitioned_only_from_the_leader_serves_through_a_relay() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let leader = cluster.leader();
-            let before = leader_and_term(&cluster, leader);
-            let member = leader % MEMBERS + 1;
-            let pair = [leader, member];
-            cluster
-                .net
-                .cut(|a, b| pair.contains(&a) && pair.contains(&b));
-            // Requests in flight on the cut link must time out first.
-            tokio::time::sleep(10 * ELECTION).await;
-            let core = cluster.core(member).unwrap();
-            for key in ["1", "2", "3"] {
-                let written = tokio::time::timeout(ELECTION, put(&core, key));
-                written.await.expect("in time").expect("a put");
-                core.read_barrier().await.expect("a read");
-            }
-            assert_eq!(leader_and_term(&cluster, member), before, "seed {seed}");
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        let leader = cluster.leader();
+        let before = leader_and_term(&cluster, leader);
+        let member = leader % MEMBERS + 1;
+        let pair = [leader, member];
+        cluster
+            .net
+            .cut(|a, b| pair.contains(&a) && pair.contains(&b));
+        // Requests in flight on the cut link must time out first.
+        sleep(10 * ELECTION).await;
+        let core = cluster.core(member).unwrap();
+        for key in ["1", "2", "3"] {
+            let written = timeout(ELECTION, put(&core, key));
+            written.await.expect("in time").expect("a put");
+            core.read_barrier().await.expect("a read");
+        }
+        assert_eq!(leader_and_term(&cluster, member), before, "seed {seed}");
+    });
 }
 
 #[test]
 fn high_latency_causes_no_election() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let leader = cluster.leader();
-            let before = leader_and_term(&cluster, leader);
-            // The round trip is longer than the heartbeat interval.
-            let one_way = ELECTION / 10;
-            cluster.net.set_delay((one_way, one_way * 11 / 10));
-            for n in 0..30 {
-                let core = cluster.core(n % MEMBERS + 1).unwrap();
-                put(&core, &format!("{n}")).await.expect("a put");
-                tokio::time::sleep(ELECTION).await;
-                assert_eq!(leader_and_term(&cluster, leader), before, "seed {seed}");
-            }
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        let leader = cluster.leader();
+        let before = leader_and_term(&cluster, leader);
+        // The round trip is longer than the heartbeat interval.
+        let one_way = ELECTION / 10;
+        cluster.net.set_delay((one_way, one_way * 11 / 10));
+        for n in 0..30 {
+            let core = cluster.core(n % MEMBERS + 1).unwrap();
+            put(&core, &format!("{n}")).await.expect("a put");
+            sleep(ELECTION).await;
+            assert_eq!(leader_and_term(&cluster, leader), before, "seed {seed}");
+        }
+    });
 }
 
 #[test]
 fn a_crashed_leader_is_replaced_while_disks_are_slow() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            for id in 1..=MEMBERS {
-                cluster.disks(id).slow_down(ELECTION * 7 / 10);
-            }
-            let lost = cluster.leader();
-            cluster.crash(lost).await;
-            let core = cluster.core(lost % MEMBERS + 1).unwrap();
-            let served = async { while put(&core, "key").await.is_err() {} };
-            let served = tokio::time::timeout(20 * ELECTION, served).await;
-            assert!(served.is_ok(), "seed {seed}: no leader was elected");
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        for id in 1..=MEMBERS {
+            cluster.disks(id).slow_down(ELECTION * 7 / 10);
+        }
+        let lost = cluster.leader();
+        cluster.crash(lost).await;
+        let core = cluster.core(lost % MEMBERS + 1).unwrap();
+        let served = async { while put(&core, "key").await.is_err() {} };
+        let served = timeout(20 * ELECTION, served).await;
+        assert!(served.is_ok(), "seed {seed}: no leader was elected");
+    });
 }
 
 #[test]
 fn a_crashed_leader_is_replaced_before_the_election_timeout() {
-    for seed in 0..20 {
-        with_cluster(seed, |cluster| async move {
-            let lost = cluster.leader();
-            let mut leadership = cluster.core(lost % MEMBERS + 1).unwrap().leadership();
-            cluster.crash(lost).await;
-            let replaced = leadership.wait_for(|l| l.leader != 0 && l.leader != lost);
-            let replaced = tokio::time::timeout(ELECTION / 3, replaced).await;
-            assert!(replaced.is_ok(), "seed {seed}");
-        });
-    }
+    with_seeds(20, |seed, cluster| async move {
+        let lost = cluster.leader();
+        let other = cluster.core(lost % MEMBERS + 1).unwrap();
+        cluster.crash(lost).await;
+        let replaced = timeout(ELECTION / 3, successor(&other, lost)).await;
+        assert!(replaced.is_ok(), "seed {seed}");
+    });
 }
 
 #[test]
@@ -270,15 +242,15 @@ fn a_leadership_transfer_to_a_stopped_member_fails_without_disruption() {
         let before = leader_and_term(&cluster, leader);
         let target_id = leader % MEMBERS + 1;
         cluster.crash(target_id).await;
-        tokio::time::sleep(2 * ELECTION).await;
+        sleep(2 * ELECTION).await;
         let mut client = MaintenanceClient::new(services(&cluster, leader));
         let transfer = client.move_leader(MoveLeaderRequest { target_id });
-        let transfer = tokio::time::timeout(Duration::from_millis(1), transfer).await;
+        let transfer = timeout(Duration::from_millis(1), transfer).await;
         let error = transfer.expect("at once").expect_err("the target is down");
         assert_eq!(error.code(), Code::FailedPrecondition);
         assert_eq!(error.message(), "etcdserver: bad leader transferee");
         let core = cluster.core(leader).unwrap();
-        let written = tokio::time::timeout(ELECTION / 10, put(&core, "key"));
+        let written = timeout(ELECTION / 10, put(&core, "key"));
         written.await.expect("at once").expect("a put");
         assert_eq!(leader_and_term(&cluster, leader), before);
     });
@@ -286,47 +258,43 @@ fn a_leadership_transfer_to_a_stopped_member_fails_without_disruption() {
 
 #[test]
 fn forwarded_proposals_succeed_across_connection_resets() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster| async move {
-            let leader = cluster.leader();
-            let core = cluster.core(leader % MEMBERS + 1).unwrap();
-            let keys: Vec<String> = (0..200).map(|n| n.to_string()).collect();
-            let puts = join_all(keys.iter().map(|key| put(&core, key)));
-            let resets = async {
-                for _ in 0..10 {
-                    tokio::time::sleep(Duration::from_millis(3)).await;
-                    cluster.net.reset(leader);
-                }
-            };
-            let (responses, ()) = tokio::join!(puts, resets);
-            assert_eq!(responses, vec![Ok(()); keys.len()], "seed {seed}");
-            let written = sim_cluster::all_keys(&core).len();
-            assert_eq!(written, keys.len());
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        let leader = cluster.leader();
+        let core = cluster.core(leader % MEMBERS + 1).unwrap();
+        let keys: Vec<String> = (0..200).map(|n| n.to_string()).collect();
+        let puts = join_all(keys.iter().map(|key| put(&core, key)));
+        let resets = async {
+            for _ in 0..10 {
+                sleep(Duration::from_millis(3)).await;
+                cluster.net.reset(leader);
+            }
+        };
+        let (responses, ()) = tokio::join!(puts, resets);
+        assert_eq!(responses, vec![Ok(()); keys.len()], "seed {seed}");
+        let written = sim_cluster::all_keys(&core).len();
+        assert_eq!(written, keys.len());
+    });
 }
 
 #[test]
 fn a_stopping_leader_finishes_its_pending_proposals() {
-    for seed in 0..5 {
-        with_cluster(seed, |cluster: Arc<Cluster>| async move {
-            let leader = cluster.leader();
-            let core = cluster.core(leader).unwrap();
-            let puts: Vec<_> = (0..200)
-                .map(|n| {
-                    let core = core.clone();
-                    let put = async move { put(&core, &n.to_string()).await };
-                    tokio::spawn(seeded(n, put))
-                })
-                .collect();
-            tokio::task::yield_now().await;
-            let member = cluster.members.lock().get_mut(&leader).unwrap().node.take();
-            let member = member.unwrap();
-            member.hand_over().await;
-            member.stop().await;
-            for put in puts {
-                assert_eq!(put.await.unwrap(), Ok(()), "seed {seed}");
-            }
-        });
-    }
+    with_seeds(5, |seed, cluster| async move {
+        let leader = cluster.leader();
+        let core = cluster.core(leader).unwrap();
+        let puts: Vec<_> = (0..200)
+            .map(|n| {
+                let core = core.clone();
+                let put = async move { put(&core, &n.to_string()).await };
+                tokio::spawn(seeded(n, put))
+            })
+            .collect();
+        tokio::task::yield_now().await;
+        let member = cluster.members.lock().get_mut(&leader).unwrap().node.take();
+        let member = member.unwrap();
+        member.hand_over().await;
+        member.stop().await;
+        for put in puts {
+            assert_eq!(put.await.unwrap(), Ok(()), "seed {seed}");
+        }
+    });
 }

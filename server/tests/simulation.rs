@@ -16,9 +16,10 @@ use baton_proto::etcdserverpb::{
 use baton_proto::log::{self, Caller};
 use baton_proto::v3electionpb::election_client::ElectionClient;
 use baton_proto::v3electionpb::{LeaderRequest, LeaderResponse};
+use baton_recipes_core::wait_queue::txn::delete_if_created;
 use baton_state_machine::{RowChange, Table};
 use batond::api::grpc::AuthInterceptor;
-use batond::coordination::wait_queue::{Position, WaitQueues};
+use batond::coordination::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond::core::Core;
 use batond::core::proposal::INTERNAL_CALLER;
 use batond::node::sim::{self, Disks, SimNet};
@@ -31,14 +32,14 @@ use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, config, services, with_cluster};
-
-fn exclusive(name: &str, lease: i64) -> Vec<Position> {
-    vec![Position::exclusive(name.as_bytes(), lease)]
-}
+use sim_cluster::{
+    Cluster, ELECTION, MEMBERS, all_keys, config, put_request, services, successor, with_cluster,
+    with_seeds,
+};
 
 /// The caller while authentication is disabled.
 static ANONYMOUS: Caller = Caller {
@@ -51,82 +52,70 @@ static ANONYMOUS: Caller = Caller {
 
 #[test]
 fn lease_expiry_is_proposed_once_while_the_leader_has_no_quorum() {
-    for seed in 0..2 {
-        with_cluster(seed, |cluster| async move {
-            let leader_id = cluster.leader();
-            let leader = cluster.core(leader_id).unwrap();
-            let term = leader.raft_status().term;
-            let grant = LeaseGrantRequest { id: 7, ttl: 2 };
-            leader
-                .propose(INTERNAL_CALLER, grant)
-                .await
-                .expect("a grant");
-            let before = leader.raft_status().applied;
-            // The expiry is proposed before the leader can notice that it has lost quorum.
-            tokio::time::sleep(Duration::from_millis(1500)).await;
-            for id in (1..=MEMBERS).filter(|id| *id != leader_id) {
-                cluster.crash(id).await;
-            }
-            // Longer than the request timeout.
-            tokio::time::sleep(9 * ELECTION).await;
-            for id in (1..=MEMBERS).filter(|id| *id != leader_id) {
-                cluster.start_member(id).await;
-            }
-            tokio::time::sleep(5 * ELECTION).await;
-            let status = leader.raft_status();
-            assert!(leader.state().read().lease(7).is_none());
-            // Each new leader appends one blank entry.
-            let new_terms = status.term - term;
-            assert!(status.applied - before <= 1 + new_terms, "seed {seed}");
-        });
-    }
+    with_seeds(2, |seed, cluster| async move {
+        let leader_id = cluster.leader();
+        let leader = cluster.core(leader_id).unwrap();
+        let term = leader.raft_status().term;
+        let grant = LeaseGrantRequest { id: 7, ttl: 2 };
+        leader
+            .propose(INTERNAL_CALLER, grant)
+            .await
+            .expect("a grant");
+        let before = leader.raft_status().applied;
+        // The expiry is proposed before the leader can notice that it has lost quorum.
+        sleep(Duration::from_millis(1500)).await;
+        for id in (1..=MEMBERS).filter(|id| *id != leader_id) {
+            cluster.crash(id).await;
+        }
+        // Longer than the request timeout.
+        sleep(9 * ELECTION).await;
+        for id in (1..=MEMBERS).filter(|id| *id != leader_id) {
+            cluster.start_member(id).await;
+        }
+        sleep(5 * ELECTION).await;
+        let status = leader.raft_status();
+        assert!(leader.state().read().lease(7).is_none());
+        // Each new leader appends one blank entry.
+        let new_terms = status.term - term;
+        assert!(status.applied - before <= 1 + new_terms, "seed {seed}");
+    });
 }
 
 #[test]
 fn a_keepalive_in_flight_to_a_lost_leader_is_served_by_its_successor() {
-    for seed in 0..2 {
-        with_cluster(seed, |cluster| async move {
-            let lost = cluster.leader();
-            let follower = lost % MEMBERS + 1;
-            let core = cluster.core(follower).unwrap();
-            let grant = LeaseGrantRequest { id: 7, ttl: 60 };
-            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
-            let (requests, queue) = mpsc::channel(8);
-            let mut client = LeaseClient::new(services(&cluster, follower));
-            let renewals = client.lease_keep_alive(ReceiverStream::new(queue)).await;
-            let mut renewals = renewals.expect("a stream").into_inner();
-            let renew = LeaseKeepAliveRequest { id: 7 };
-            requests.send(renew).await.unwrap();
-            renewals.message().await.expect("a renewal");
+    with_seeds(2, |_, cluster| async move {
+        let lost = cluster.leader();
+        let follower = lost % MEMBERS + 1;
+        let core = cluster.core(follower).unwrap();
+        let grant = LeaseGrantRequest { id: 7, ttl: 60 };
+        core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
+        let (requests, queue) = mpsc::channel(8);
+        let mut client = LeaseClient::new(services(&cluster, follower));
+        let renewals = client.lease_keep_alive(ReceiverStream::new(queue)).await;
+        let mut renewals = renewals.expect("a stream").into_inner();
+        let renew = LeaseKeepAliveRequest { id: 7 };
+        requests.send(renew).await.unwrap();
+        renewals.message().await.expect("a renewal");
 
-            cluster.isolate(lost);
-            requests.send(renew).await.unwrap();
-            let response = tokio::spawn(async move { renewals.message().await });
-            let mut leadership = core.leadership();
-            let replaced = leadership.wait_for(|l| l.leader != 0 && l.leader != lost);
-            replaced.await.expect("another leader");
-            let response = tokio::time::timeout(ELECTION, response).await;
-            let response = response
-                .expect("the keepalive does not wait for the old leader")
-                .unwrap();
-            let renewed = response.expect("no error").expect("an open stream");
-            assert_eq!(renewed.ttl, 60);
-        });
-    }
+        cluster.isolate(lost);
+        requests.send(renew).await.unwrap();
+        let response = tokio::spawn(async move { renewals.message().await });
+        successor(&core, lost).await;
+        let response = timeout(ELECTION, response).await;
+        let response = response
+            .expect("the keepalive does not wait for the old leader")
+            .unwrap();
+        let renewed = response.expect("no error").expect("an open stream");
+        assert_eq!(renewed.ttl, 60);
+    });
 }
 
 impl Cluster {
     /// Commits `count` puts, ten at a time.
     async fn put(&self, count: u64) {
         let core = self.core(self.leader()).unwrap();
-        let puts = stream::iter(0..count).map(|n| {
-            let put = PutRequest {
-                key: format!("{n}").into(),
-                ..PutRequest::default()
-            };
-            core.propose(INTERNAL_CALLER, put)
-        });
-        let mut puts = puts.buffered(10);
+        let put = |n| core.propose(INTERNAL_CALLER, put_request(format!("{n}")));
+        let mut puts = stream::iter(0..count).map(put).buffered(10);
         while let Some(put) = puts.next().await {
             put.expect("a put");
         }
@@ -138,7 +127,7 @@ impl Cluster {
         tokio::spawn(seeded(1, async move {
             loop {
                 cluster.put(count).await;
-                tokio::time::sleep(pause).await;
+                sleep(pause).await;
             }
         }));
     }
@@ -153,7 +142,7 @@ impl Cluster {
         let applied_index = self.core(member).unwrap().raft_status().applied;
         while self.purged(self.leader()) <= Some(applied_index) {
             self.put(100).await;
-            tokio::time::sleep(ELECTION).await;
+            sleep(ELECTION).await;
         }
     }
 }
@@ -167,12 +156,12 @@ fn a_lost_state_is_fetched_from_peers_whose_snapshots_are_older_than_the_local_l
         cluster.crash(victim).await;
         cluster.start_member(victim).await;
         cluster.put(230).await;
-        tokio::time::sleep(ELECTION).await;
+        sleep(ELECTION).await;
         cluster.crash(victim).await;
         assert!(cluster.purged(victim).is_some());
         cluster.disks(victim).state.wipe();
         let started = cluster.start_member(victim);
-        let started = tokio::time::timeout(30 * ELECTION, started).await;
+        let started = timeout(30 * ELECTION, started).await;
         assert!(
             started.is_ok(),
             "the member must fetch its state in an idle cluster"
@@ -189,7 +178,7 @@ fn the_log_is_purged_while_a_follower_disk_hangs() {
         let leader = cluster.leader();
         cluster.disks(leader % MEMBERS + 1).hang(true);
         cluster.put(1000).await;
-        tokio::time::sleep(40 * ELECTION).await;
+        sleep(40 * ELECTION).await;
         assert!(cluster.purged(leader) > Some(500));
     });
 }
@@ -203,7 +192,7 @@ fn a_member_whose_disk_hung_acknowledges_no_snapshot_that_a_restart_loses() {
         // 30 s for a response, up to twice.
         for count in [180, 30] {
             cluster.put(count).await;
-            tokio::time::sleep(60 * ELECTION).await;
+            sleep(60 * ELECTION).await;
         }
         assert_eq!(cluster.net.snapshots(), 1);
         cluster.crash(hung).await;
@@ -218,13 +207,7 @@ fn forwarded_proposals_wait_for_the_flush_backlog_of_the_leader() {
     with_cluster(13, |cluster| async move {
         let leader = cluster.leader();
         let other = cluster.core(leader % MEMBERS + 1).unwrap();
-        let put = || {
-            let put = PutRequest {
-                key: "0".into(),
-                ..PutRequest::default()
-            };
-            other.propose(INTERNAL_CALLER, put)
-        };
+        let put = || other.propose(INTERNAL_CALLER, put_request("0"));
         cluster.disks(leader).hang(true);
         put().await.expect("a short flush backlog is tolerated");
         let rows = RowChange {
@@ -233,7 +216,7 @@ fn forwarded_proposals_wait_for_the_flush_backlog_of_the_leader() {
             value: None,
         };
         cluster.core(leader).unwrap().remove_rows(vec![rows]);
-        let waiting = tokio::time::timeout(ELECTION, put()).await;
+        let waiting = timeout(ELECTION, put()).await;
         assert!(waiting.is_err(), "{waiting:?}");
     });
 }
@@ -245,7 +228,7 @@ fn the_log_is_purged_while_a_follower_replicates_too_slowly() {
         cluster.net.set_rate(leader % MEMBERS + 1, Some(200));
         for _ in 0..300 {
             cluster.put(10).await;
-            tokio::time::sleep(ELECTION / 10).await;
+            sleep(ELECTION / 10).await;
         }
         assert!(cluster.purged(leader) > Some(500));
     });
@@ -257,9 +240,8 @@ impl Cluster {
         let leader = self.core(self.leader()).unwrap();
         for n in 0..30 {
             let large = PutRequest {
-                key: format!("large/{n}").into(),
                 value: vec![b'x'; 30_000].into(),
-                ..PutRequest::default()
+                ..put_request(format!("large/{n}"))
             };
             leader.propose(INTERNAL_CALLER, large).await.expect("a put");
         }
@@ -284,7 +266,7 @@ fn a_member_on_a_slow_link_catches_up_with_one_snapshot_under_load() {
         cluster.net.set_rate(lagging, Some(200_000));
         cluster.keep_putting(20, ELECTION / 10);
         cluster.heal();
-        tokio::time::sleep(15 * ELECTION).await;
+        sleep(15 * ELECTION).await;
         assert_eq!(cluster.net.snapshots(), 1);
         let lag = cluster.lag(lagging);
         assert!(lag < 50, "the member is {lag} entries behind");
@@ -299,10 +281,10 @@ fn a_snapshot_transfer_of_many_minutes_is_not_repeated() {
         cluster.keep_putting(4, ELECTION);
         cluster.heal();
         while cluster.net.snapshots() == 0 {
-            tokio::time::sleep(ELECTION).await;
+            sleep(ELECTION).await;
         }
         cluster.net.set_rate(lagging, None);
-        tokio::time::sleep(10 * ELECTION).await;
+        sleep(10 * ELECTION).await;
         assert_eq!(cluster.net.snapshots(), 1);
         let lag = cluster.lag(lagging);
         assert!(lag < 5, "the member is {lag} entries behind");
@@ -323,26 +305,17 @@ impl Cluster {
         self.isolate(old_leader);
         let writes = (0..10).map(|n| {
             let core = self.core(old_leader).unwrap();
-            let put = PutRequest {
-                key: format!("alone/{n}").into(),
-                ..PutRequest::default()
-            };
+            let put = put_request(format!("alone/{n}"));
             tokio::spawn(seeded(n, async move {
                 core.propose(INTERNAL_CALLER, put).await
             }))
         });
         let writes: Vec<_> = writes.collect();
         let other = self.core(old_leader % MEMBERS + 1).unwrap();
-        let mut leadership = other.leadership();
-        let replaced = leadership.wait_for(|l| l.leader != 0 && l.leader != old_leader);
-        drop(replaced.await.expect("the member is running"));
-        let put = PutRequest {
-            key: "0".into(),
-            ..PutRequest::default()
-        };
-        let put = other.propose(INTERNAL_CALLER, put).await;
+        successor(&other, old_leader).await;
+        let put = other.propose(INTERNAL_CALLER, put_request("0")).await;
         put.expect("the quorum commits in a new term");
-        tokio::time::sleep(ELECTION).await;
+        sleep(ELECTION).await;
         self.crash(old_leader).await;
         for write in writes {
             let written = write.await.unwrap();
@@ -408,7 +381,7 @@ fn a_member_that_lost_acknowledged_entries_stops_without_disrupting_the_leader()
         let (log, state) = (disks.log.copy(), MemStore::new());
         copy(&disks.state, &state);
         cluster.put(20).await;
-        tokio::time::sleep(ELECTION).await;
+        sleep(ELECTION).await;
         cluster.crash(victim).await;
         {
             let mut members = cluster.members.lock();
@@ -419,12 +392,18 @@ fn a_member_that_lost_acknowledged_entries_stops_without_disrupting_the_leader()
         let term = cluster.core(leader).unwrap().raft_status().term;
         cluster.start_member(victim).await;
         cluster.put(1).await;
-        tokio::time::sleep(ELECTION).await;
+        sleep(ELECTION).await;
         assert!(cluster.has_lost_entries(victim));
         let core = cluster.core(leader).unwrap();
         core.read_barrier().await.expect("a linearizable read");
         assert_eq!(core.raft_status().term, term);
     });
+}
+
+/// Queues `lease` for the exclusive lock `name`.
+async fn enter(queues: &WaitQueues, name: &str, lease: i64) -> Result<Waiter, WaitError> {
+    let positions = vec![Position::exclusive(name.as_bytes(), lease)];
+    queues.enter(&ANONYMOUS, positions, lease, None).await
 }
 
 /// Grants leases that outlast any test.
@@ -444,26 +423,17 @@ fn with_delayed_enqueue<F: Future<Output = ()>>(
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
         grant_leases(&core, &[1, 2]).await;
-        let holder = cluster
-            .wait_queues(leader)
-            .enter(&ANONYMOUS, exclusive("job", 2), 2, None)
-            .await
-            .unwrap();
+        let holder = enter(&cluster.wait_queues(leader), "job", 2).await.unwrap();
         holder.keep();
         let lagging = leader % MEMBERS + 1;
         let queues = cluster.wait_queues(lagging);
         cluster.net.cut(|a, b| a == lagging && b == leader);
-        let enqueue = tokio::spawn(async move {
-            queues
-                .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
-                .await
-                .map(drop)
-        });
-        tokio::time::sleep(ELECTION / 4).await;
+        let enqueue = tokio::spawn(async move { enter(&queues, "job", 1).await.map(drop) });
+        sleep(ELECTION / 4).await;
         enqueue.abort();
         meanwhile(cluster.wait_queues(leader), core.clone()).await;
         cluster.heal();
-        tokio::time::sleep(20 * ELECTION).await;
+        sleep(20 * ELECTION).await;
         core.read_barrier().await.expect("a linearizable read");
         core.state().read().create_revision(b"job/1")
     })
@@ -474,10 +444,7 @@ fn a_delayed_enqueue_does_not_displace_a_retry_on_another_member() {
     let shared = Arc::new(Mutex::new(None));
     let waiting = shared.clone();
     let found = with_delayed_enqueue(|queues, _| async move {
-        let waiter = queues
-            .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
-            .await
-            .unwrap();
+        let waiter = enter(&queues, "job", 1).await.unwrap();
         *waiting.lock() = Some(waiter);
     });
     let revision = shared.lock().as_ref().map(|waiter| waiter.create_revision);
@@ -488,15 +455,9 @@ fn a_delayed_enqueue_does_not_displace_a_retry_on_another_member() {
 #[test]
 fn a_delayed_enqueue_after_a_release_on_another_member_leaves_no_key() {
     let found = with_delayed_enqueue(|queues, core| async move {
-        let waiter = queues
-            .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
-            .await
-            .unwrap();
+        let waiter = enter(&queues, "job", 1).await.unwrap();
         waiter.keep();
-        let release = baton_recipes_core::wait_queue::txn::delete_if_created(
-            waiter.key(),
-            waiter.create_revision,
-        );
+        let release = delete_if_created(waiter.key(), waiter.create_revision);
         core.propose(INTERNAL_CALLER, release)
             .await
             .expect("released");
@@ -510,31 +471,24 @@ fn a_lost_enqueue_does_not_keep_the_key_of_a_later_call() {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
         grant_leases(&core, &[1, 2]).await;
-        let holder = cluster
-            .wait_queues(leader)
-            .enter(&ANONYMOUS, exclusive("job", 2), 2, None)
-            .await
-            .unwrap();
+        let holder = enter(&cluster.wait_queues(leader), "job", 2).await.unwrap();
         let term = core.raft_status().term;
         let lagging = leader % MEMBERS + 1;
         cluster.net.cut(|a, b| a == lagging && b == leader);
         let queues = cluster.wait_queues(lagging);
-        let enqueue = queues.enter(&ANONYMOUS, exclusive("job", 1), 1, None);
+        let enqueue = enter(&queues, "job", 1);
         assert!(
-            tokio::time::timeout(ELECTION / 4, enqueue).await.is_err(),
+            timeout(ELECTION / 4, enqueue).await.is_err(),
             "the link is cut"
         );
         // Long enough for the stream to break with the proposal in flight.
-        tokio::time::sleep(Duration::from_secs(4)).await;
+        sleep(Duration::from_secs(4)).await;
         cluster.heal();
-        let again = async {
-            let enqueue = queues.enter(&ANONYMOUS, exclusive("job", 1), 1, None);
-            tokio::time::timeout(60 * ELECTION, enqueue).await
-        };
+        let again = timeout(60 * ELECTION, enter(&queues, "job", 1));
         let waiting = again.await.expect("the link is restored").unwrap();
         assert_eq!(core.raft_status().term, term, "the leader still leads");
         drop(waiting);
-        tokio::time::sleep(20 * ELECTION).await;
+        sleep(20 * ELECTION).await;
         core.read_barrier().await.expect("a linearizable read");
         assert_eq!(core.state().read().create_revision(b"job/1"), None);
         drop(holder);
@@ -556,16 +510,15 @@ fn calls_cancelled_without_a_leader_leak_no_tasks_or_keys() {
         let queues = cluster.wait_queues(isolated);
         for number in 0..1000 {
             let (queues, name) = (queues.clone(), format!("job-{number}"));
-            let enqueue = queues.enter(&ANONYMOUS, exclusive(&name, 1), 1, None);
-            let timeout = Duration::from_millis(1);
-            assert!(tokio::time::timeout(timeout, enqueue).await.is_err());
+            let enqueue = enter(&queues, &name, 1);
+            assert!(timeout(Duration::from_millis(1), enqueue).await.is_err());
         }
-        tokio::time::sleep(ELECTION).await;
+        sleep(ELECTION).await;
         let left = tasks.num_alive_tasks().saturating_sub(running);
         assert!(left < 100, "{left} tasks leaked");
         let before = core.state().read().revision();
         cluster.heal();
-        tokio::time::sleep(20 * ELECTION).await;
+        sleep(20 * ELECTION).await;
         while core.read_barrier().await.is_err() {}
         assert_eq!(core.state().read().revision(), before);
     });
@@ -577,23 +530,16 @@ fn a_waiter_wakes_when_a_snapshot_makes_it_the_holder() {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
         grant_leases(&core, &[1, 2]).await;
-        let holder = cluster
-            .wait_queues(leader)
-            .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
-            .await
-            .unwrap();
+        let holder = enter(&cluster.wait_queues(leader), "job", 1).await.unwrap();
         let isolated = leader % MEMBERS + 1;
         let queues = cluster.wait_queues(isolated);
-        let waiter = queues
-            .enter(&ANONYMOUS, exclusive("job", 2), 2, None)
-            .await
-            .unwrap();
+        let waiter = enter(&queues, "job", 2).await.unwrap();
         let waiting = tokio::spawn(async move { queues.wait(&waiter).await });
         cluster.isolate(isolated);
         drop(holder);
         cluster.purge_beyond(isolated).await;
         cluster.heal();
-        let outcome = tokio::time::timeout(60 * ELECTION, waiting).await;
+        let outcome = timeout(60 * ELECTION, waiting).await;
         outcome
             .expect("the waiter wakes")
             .unwrap()
@@ -608,9 +554,8 @@ struct Candidates(KvClient<AuthInterceptor>);
 impl Candidates {
     async fn campaign(&mut self, number: u8) {
         let put = PutRequest {
-            key: format!("post/{number}").into(),
             value: vec![number].into(),
-            ..PutRequest::default()
+            ..put_request(format!("post/{number}"))
         };
         self.0.put(put).await.expect("a put");
     }

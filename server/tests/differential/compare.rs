@@ -76,27 +76,18 @@ fn order_ties(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     if response.more
         && let Some(last) = response.kvs.last().map(rank)
     {
-        for kv in response
-            .kvs
-            .iter_mut()
-            .filter(|kv| by_hidden_value || rank(kv) == last)
-        {
-            *kv = KeyValue::default();
+        for kv in &mut response.kvs {
+            if by_hidden_value || rank(kv) == last {
+                *kv = KeyValue::default();
+            }
         }
     }
     if by_hidden_value {
         response.kvs.sort_by(|a, b| a.key.cmp(&b.key));
         return;
     }
-    let mut start = 0;
-    while start < response.kvs.len() {
-        let run_rank = rank(&response.kvs[start]);
-        let length = response.kvs[start..]
-            .iter()
-            .take_while(|kv| rank(kv) == run_rank)
-            .count();
-        response.kvs[start..start + length].sort_by(|a, b| a.key.cmp(&b.key));
-        start += length;
+    for ties in response.kvs.chunk_by_mut(|a, b| rank(a) == rank(b)) {
+        ties.sort_by(|a, b| a.key.cmp(&b.key));
     }
 }
 
@@ -207,22 +198,10 @@ mod tests {
         };
         let request = Request::Put(pb::PutRequest::default());
         let ours = error(Code::InvalidArgument, "etcdserver: key is not provided");
-        assert!(
-            difference(
-                &request,
-                &ours,
-                &error(Code::Unknown, "etcdserver: key is not provided")
-            )
-            .is_some()
-        );
-        assert!(
-            difference(
-                &request,
-                &ours,
-                &error(Code::InvalidArgument, "key is not provided")
-            )
-            .is_some()
-        );
+        let other_code = error(Code::Unknown, "etcdserver: key is not provided");
+        let other_message = error(Code::InvalidArgument, "key is not provided");
+        assert!(difference(&request, &ours, &other_code).is_some());
+        assert!(difference(&request, &ours, &other_message).is_some());
         assert!(difference(&request, &ours, &ours).is_none());
     }
 

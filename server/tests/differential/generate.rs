@@ -121,10 +121,7 @@ impl Generator {
         if self.random.random_bool(0.01) {
             return Bytes::new();
         }
-        self.keys
-            .choose(&mut self.random)
-            .cloned()
-            .unwrap_or_default()
+        self.keys.choose(&mut self.random).expect("keys").clone()
     }
 
     fn range_end(&mut self, key: &Bytes) -> Bytes {
@@ -144,11 +141,8 @@ impl Generator {
             _ => self.random.random_range(1..6),
         };
         // A small alphabet, so that values are sometimes equal.
-        Bytes::from(
-            (0..length)
-                .map(|_| self.random.random_range(b'a'..=b'c'))
-                .collect::<Vec<u8>>(),
-        )
+        let letter = |_| self.random.random_range(b'a'..=b'c');
+        (0..length).map(letter).collect()
     }
 
     fn lease(&mut self, known: &KnownState) -> i64 {
@@ -379,10 +373,8 @@ impl Generator {
             1 => known.compacted + self.random.random_range(-1..2),
             2 => -1,
             _ => {
-                known.compacted
-                    + self
-                        .random
-                        .random_range(0..=(known.revision - known.compacted).max(1))
+                let span = (known.revision - known.compacted).max(1);
+                known.compacted + self.random.random_range(0..=span)
             }
         };
         while known.deletions.contains(&revision) {
@@ -408,10 +400,8 @@ impl Generator {
         let id = if id == 0 { 31 } else { id };
         // A lease that could expire during the run is revoked at once, because expiry is not in lockstep.
         if ttl < 100_000 {
-            self.planned
-                .push_back(Step::Call(Request::LeaseRevoke(pb::LeaseRevokeRequest {
-                    id,
-                })));
+            let revoke = Request::LeaseRevoke(pb::LeaseRevokeRequest { id });
+            self.planned.push_back(Step::Call(revoke));
         }
         Step::Call(Request::LeaseGrant(pb::LeaseGrantRequest { ttl, id }))
     }

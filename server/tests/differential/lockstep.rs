@@ -31,6 +31,14 @@ pub enum Tamper {
     Hash,
 }
 
+fn range_all() -> pb::RangeRequest {
+    pb::RangeRequest {
+        key: Bytes::from_static(b"\0"),
+        range_end: Bytes::from_static(b"\0"),
+        ..Default::default()
+    }
+}
+
 fn watch_all(start_revision: i64) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest {
         key: Bytes::from_static(b"\0"),
@@ -237,11 +245,9 @@ impl Lockstep {
     /// Whether etcd has no key at a revision, 0 for the newest.
     async fn is_empty_at(&mut self, revision: i64) -> bool {
         let count = pb::RangeRequest {
-            key: Bytes::from_static(b"\0"),
-            range_end: Bytes::from_static(b"\0"),
             revision,
             count_only: true,
-            ..Default::default()
+            ..range_all()
         };
         matches!(self.etcd.caller.call(Request::Range(count)).await, Ok(Response::Range(response)) if response.count == 0)
     }
@@ -298,29 +304,20 @@ impl Lockstep {
             self.retired_ids.insert((stream, etcd.watch_id));
             return same("cancellation of", &create, &baton, &etcd);
         }
-        let now = etcd
-            .header
-            .map(|header| header.revision)
-            .unwrap_or_default();
+        let now = etcd.header.unwrap_or_default().revision;
         let from = if create.start_revision > 0 {
             create.start_revision
         } else {
             now + 1
         };
-        let expected = self
-            .history
-            .iter()
-            .filter(|event| matches_watcher(&create, from, event))
-            .cloned()
-            .collect();
-        self.watchers.insert(
-            (stream, etcd.watch_id),
-            Watcher {
-                create,
-                from,
-                expected,
-            },
-        );
+        let is_due = |event: &&EventSummary| matches_watcher(&create, from, event);
+        let expected = self.history.iter().filter(is_due).cloned().collect();
+        let watcher = Watcher {
+            create,
+            from,
+            expected,
+        };
+        self.watchers.insert((stream, etcd.watch_id), watcher);
         if wait {
             let revision = self.known.revision;
             tokio::try_join!(
@@ -332,12 +329,8 @@ impl Lockstep {
     }
 
     async fn cancel(&mut self, stream: usize, choice: usize) -> Result<(), String> {
-        let ids: Vec<i64> = self
-            .watchers
-            .keys()
-            .filter(|(of, _)| *of == stream)
-            .map(|(_, id)| *id)
-            .collect();
+        let of_stream = self.watchers.keys().filter(|(of, _)| *of == stream);
+        let ids: Vec<i64> = of_stream.map(|(_, id)| *id).collect();
         // Keep a few watchers alive, so that they receive events.
         if ids.len() < 4 {
             if choice.is_multiple_of(10) && self.baton.streams[stream].is_some() {
@@ -431,12 +424,7 @@ impl Lockstep {
         self.compare_watchers().await?;
         self.call(Request::HashKv(pb::HashKvRequest { revision: 0 }))
             .await?;
-        let everything = pb::RangeRequest {
-            key: Bytes::from_static(b"\0"),
-            range_end: Bytes::from_static(b"\0"),
-            ..Default::default()
-        };
-        self.call(Request::Range(everything)).await
+        self.call(Request::Range(range_all())).await
     }
 
     async fn finish(&mut self) -> Result<(), String> {
@@ -455,12 +443,8 @@ fn is_revoked_or_expired(revocation: &Outcome) -> bool {
 }
 
 fn summarize(event: &Event) -> EventSummary {
-    let key = event
-        .kv
-        .as_ref()
-        .map(|kv| kv.key.clone())
-        .unwrap_or_default();
-    (revision_of(event), key, event.r#type)
+    let key = event.kv.as_ref().map(|kv| kv.key.clone());
+    (revision_of(event), key.unwrap_or_default(), event.r#type)
 }
 
 fn same(

@@ -129,67 +129,33 @@ impl Caller {
 
     pub async fn call(&mut self, request: Request) -> Outcome {
         let client = &self.client;
-        let outcome = match request {
-            Request::Range(request) => client
-                .kv()
-                .range(request)
-                .await
-                .map(|a| Response::Range(a.into_inner())),
-            Request::Put(request) => client
-                .kv()
-                .put(request)
-                .await
-                .map(|a| Response::Put(a.into_inner())),
-            Request::DeleteRange(request) => client
-                .kv()
-                .delete_range(request)
-                .await
-                .map(|a| Response::DeleteRange(a.into_inner())),
-            Request::Txn(request) => client
-                .kv()
-                .txn(request)
-                .await
-                .map(|a| Response::Txn(a.into_inner())),
-            Request::Compact(request) => client
-                .kv()
-                .compact(request)
-                .await
-                .map(|a| Response::Compact(a.into_inner())),
-            Request::LeaseGrant(request) => client
-                .lease()
-                .lease_grant(request)
-                .await
-                .map(|a| Response::LeaseGrant(a.into_inner())),
-            Request::LeaseRevoke(request) => client
-                .lease()
-                .lease_revoke(request)
-                .await
-                .map(|a| Response::LeaseRevoke(a.into_inner())),
-            Request::LeaseKeepAlive(request) => {
-                self.keep_alive(request).await.map(Response::LeaseKeepAlive)
+        let (mut kv, mut lease) = (client.kv(), client.lease());
+        let mut maintenance = client.maintenance();
+        Ok(match request {
+            Request::Range(it) => Response::Range(kv.range(it).await?.into_inner()),
+            Request::Put(it) => Response::Put(kv.put(it).await?.into_inner()),
+            Request::DeleteRange(it) => {
+                Response::DeleteRange(kv.delete_range(it).await?.into_inner())
             }
-            Request::LeaseTimeToLive(request) => client
-                .lease()
-                .lease_time_to_live(request)
-                .await
-                .map(|a| Response::LeaseTimeToLive(a.into_inner())),
-            Request::LeaseLeases => client
-                .lease()
-                .lease_leases(pb::LeaseLeasesRequest {})
-                .await
-                .map(|a| Response::LeaseLeases(a.into_inner())),
-            Request::HashKv(request) => client
-                .maintenance()
-                .hash_kv(request)
-                .await
-                .map(|a| Response::HashKv(a.into_inner())),
-            Request::Alarm(request) => client
-                .maintenance()
-                .alarm(request)
-                .await
-                .map(|a| Response::Alarm(a.into_inner())),
-        };
-        outcome.map_err(RpcError::from)
+            Request::Txn(it) => Response::Txn(kv.txn(it).await?.into_inner()),
+            Request::Compact(it) => Response::Compact(kv.compact(it).await?.into_inner()),
+            Request::LeaseGrant(it) => {
+                Response::LeaseGrant(lease.lease_grant(it).await?.into_inner())
+            }
+            Request::LeaseRevoke(it) => {
+                Response::LeaseRevoke(lease.lease_revoke(it).await?.into_inner())
+            }
+            Request::LeaseTimeToLive(it) => {
+                Response::LeaseTimeToLive(lease.lease_time_to_live(it).await?.into_inner())
+            }
+            Request::HashKv(it) => Response::HashKv(maintenance.hash_kv(it).await?.into_inner()),
+            Request::Alarm(it) => Response::Alarm(maintenance.alarm(it).await?.into_inner()),
+            Request::LeaseKeepAlive(it) => Response::LeaseKeepAlive(self.keep_alive(it).await?),
+            Request::LeaseLeases => {
+                let response = lease.lease_leases(pb::LeaseLeasesRequest {}).await?;
+                Response::LeaseLeases(response.into_inner())
+            }
+        })
     }
 
     /// All keepalives share one stream, to show whether an unknown lease affects later renewals.
@@ -197,28 +163,20 @@ impl Caller {
         &mut self,
         request: pb::LeaseKeepAliveRequest,
     ) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        match &mut self.keep_alive {
-            Some((requests, _)) => {
-                requests
-                    .send(request)
-                    .await
-                    .map_err(|_| Status::unknown("the keepalive stream is closed"))?;
+        let responses = match &mut self.keep_alive {
+            Some((requests, responses)) => {
+                let sent = requests.send(request).await;
+                sent.map_err(|_| Status::unknown("the keepalive stream is closed"))?;
+                responses
             }
-            None => {
+            none => {
                 let (requests, receiver) = mpsc::channel(16);
                 // A new channel has room.
                 let _ = requests.try_send(request);
-                let responses = self
-                    .client
-                    .lease()
-                    .lease_keep_alive(ReceiverStream::new(receiver))
-                    .await?
-                    .into_inner();
-                self.keep_alive = Some((requests, responses));
+                let mut lease = self.client.lease();
+                let opened = lease.lease_keep_alive(ReceiverStream::new(receiver));
+                &mut none.insert((requests, opened.await?.into_inner())).1
             }
-        }
-        let Some((_, responses)) = &mut self.keep_alive else {
-            return Err(Status::unknown("no stream"));
         };
         match responses.message().await {
             Ok(Some(response)) => Ok(response),

@@ -40,11 +40,7 @@ impl Reader {
     }
 
     pub async fn create(&mut self, create: pb::WatchCreateRequest) -> Result<(), String> {
-        self.stream
-            .requests
-            .send(create_request(create))
-            .await
-            .map_err(|_| "the stream is closed".to_owned())
+        self.send(create_request(create)).await
     }
 
     pub async fn cancel(&mut self, watch_id: i64) -> Result<(), String> {
@@ -53,11 +49,12 @@ impl Reader {
         let request = pb::WatchRequest {
             request_union: Some(cancel),
         };
-        self.stream
-            .requests
-            .send(request)
-            .await
-            .map_err(|_| "the stream is closed".to_owned())
+        self.send(request).await
+    }
+
+    async fn send(&mut self, request: pb::WatchRequest) -> Result<(), String> {
+        let sent = self.stream.requests.send(request).await;
+        sent.map_err(|_| "the stream is closed".to_owned())
     }
 
     /// Returns the next create or cancel response.
@@ -72,47 +69,37 @@ impl Reader {
 
     /// Takes the watcher's events once there are `count` of them or more.
     pub async fn events(&mut self, watch_id: i64, count: usize) -> Result<Vec<Event>, String> {
-        while self
-            .watchers
-            .get(&watch_id)
-            .is_none_or(|watcher| watcher.events.len() < count)
-        {
-            let read = self.read().await;
-            read.map_err(|error| {
-                let got = self
-                    .watchers
-                    .get(&watch_id)
-                    .map_or(&[][..], |watcher| &watcher.events);
-                format!(
-                    "{error}; watcher {watch_id} got {} events of {count}: {got:?}",
-                    got.len()
-                )
-            })?;
-        }
-        Ok(self
-            .watchers
-            .get_mut(&watch_id)
-            .map(|watcher| std::mem::take(&mut watcher.events))
-            .unwrap_or_default())
+        let is_done = |watcher: &Received| watcher.events.len() >= count;
+        let events = self.take_once(watch_id, is_done).await;
+        events.map_err(|error| {
+            let watcher = self.watchers.get(&watch_id);
+            let got = watcher.map_or(&[][..], |watcher| &watcher.events);
+            let len = got.len();
+            format!("{error}; watcher {watch_id} got {len} events of {count}: {got:?}")
+        })
     }
 
     /// Takes the watcher's events up to a revision.
     pub async fn events_to(&mut self, watch_id: i64, revision: i64) -> Result<Vec<Event>, String> {
-        while self
-            .watchers
-            .get(&watch_id)
-            .is_none_or(|watcher| watcher.last_revision < revision)
-        {
-            let read = self.read().await;
-            read.map_err(|error| {
-                format!("{error}; watcher {watch_id} waits for revision {revision}")
-            })?;
+        let is_done = |watcher: &Received| watcher.last_revision >= revision;
+        let events = self.take_once(watch_id, is_done).await;
+        events.map_err(|error| format!("{error}; watcher {watch_id} waits for revision {revision}"))
+    }
+
+    /// Reads responses until the watcher exists and `is_done` holds, then takes its events.
+    async fn take_once(
+        &mut self,
+        watch_id: i64,
+        is_done: impl Fn(&Received) -> bool,
+    ) -> Result<Vec<Event>, String> {
+        loop {
+            match self.watchers.get_mut(&watch_id) {
+                Some(watcher) if is_done(watcher) => {
+                    return Ok(std::mem::take(&mut watcher.events));
+                }
+                _ => self.read().await?,
+            }
         }
-        Ok(self
-            .watchers
-            .get_mut(&watch_id)
-            .map(|watcher| std::mem::take(&mut watcher.events))
-            .unwrap_or_default())
     }
 
     async fn read(&mut self) -> Result<(), String> {
@@ -123,10 +110,7 @@ impl Reader {
             Ok(Ok(None)) => return Err("the watch stream ended".to_owned()),
             Ok(Ok(Some(response))) => response,
         };
-        let revision = response
-            .header
-            .map(|header| header.revision)
-            .unwrap_or_default();
+        let revision = response.header.unwrap_or_default().revision;
         if let Some(header) = &mut response.header {
             *header = pb::ResponseHeader {
                 revision: header.revision,
@@ -177,9 +161,5 @@ impl Reader {
 
 /// Returns an event's revision.
 pub fn revision_of(event: &Event) -> i64 {
-    event
-        .kv
-        .as_ref()
-        .map(|kv| kv.mod_revision)
-        .unwrap_or_default()
+    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }

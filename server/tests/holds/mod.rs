@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use baton_proto::etcdserverpb::CompactionRequest;
 use baton_proto::etcdserverpb::kv_client::KvClient;
-use baton_proto::etcdserverpb::{CompactionRequest, PutRequest};
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, Streaming};
 
-use crate::sim_cluster::{Cluster, MEMBERS, serve, with_cluster};
+use crate::sim_cluster::{Cluster, MEMBERS, put_request, serve, with_cluster};
 
 const TTL_MS: u32 = 2000;
 const TTL: Duration = Duration::from_millis(TTL_MS as u64);
@@ -127,13 +127,9 @@ fn a_waiter_keeps_its_position_across_a_compaction() {
         let mut second = Call::open(&member, lock()).await;
         let tokens = [first.queued().await, second.queued().await];
         let mut kv = KvClient::new(member.clone());
-        let put = kv.put(PutRequest {
-            key: "other".into(),
-            ..PutRequest::default()
-        });
-        let put = put.await.expect("a put").into_inner();
+        let put = kv.put(put_request("other")).await.expect("a put");
         let compaction = CompactionRequest {
-            revision: put.header.expect("a header").revision,
+            revision: put.into_inner().header.expect("a header").revision,
             physical: true,
         };
         kv.compact(compaction).await.expect("a compaction");

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_proto::etcdserverpb::RangeRequest;
+use baton_proto::etcdserverpb::{PutRequest, RangeRequest};
 use batond::api::grpc::AuthInterceptor;
 use batond::api::grpc::Services;
 use batond::config::{self, Action, Config};
@@ -17,6 +17,7 @@ use batond::node::{Node, NodeOptions};
 use batond::raft::seeded;
 use batond::rpc::Limits;
 use batond::storage::state_hash::StateHash;
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 pub const MEMBERS: u64 = 5;
@@ -221,6 +222,28 @@ fn services_of(cluster: &Cluster, member: u64) -> Services {
 pub fn with_cluster<F: Future>(seed: u64, scenario: impl FnOnce(Arc<Cluster>) -> F) -> F::Output {
     let run = async { scenario(Cluster::start(seed).await).await };
     runtime(seed).block_on(seeded(seed, run))
+}
+
+/// Runs `scenario` on a new cluster for each seed below `seeds`.
+pub fn with_seeds<F: Future<Output = ()>>(seeds: u64, scenario: impl Fn(u64, Arc<Cluster>) -> F) {
+    for seed in 0..seeds {
+        with_cluster(seed, |cluster| scenario(seed, cluster));
+    }
+}
+
+/// Waits until the member knows a leader other than `old`, and returns that leader.
+pub async fn successor(core: &Core, old: u64) -> u64 {
+    let mut leadership = core.leadership();
+    let elected = leadership.wait_for(|l| l.leader != 0 && l.leader != old);
+    elected.await.expect("the member is running").leader
+}
+
+/// Returns a put of an empty value.
+pub fn put_request(key: impl Into<Bytes>) -> PutRequest {
+    PutRequest {
+        key: key.into(),
+        ..PutRequest::default()
+    }
 }
 
 pub fn all_keys(core: &Core) -> BTreeMap<String, i64> {

@@ -33,29 +33,18 @@ fn written() -> (SimDisk, LogState, Vec<LogEntry>) {
             wait(|done| log.purge(id(1, i - 4), done)).expect("purge");
         }
     }
-    wait(|done| {
-        log.save_vote(
-            Vote {
-                term: 2,
-                member_id: 3,
-                committed: false,
-            },
-            done,
-        )
-    })
-    .expect("vote");
+    let vote = Vote {
+        term: 2,
+        member_id: 3,
+        committed: false,
+    };
+    wait(|done| log.save_vote(vote, done)).expect("vote");
     wait(|done| log.truncate_after(Some(id(1, 57)), done)).expect("truncate");
-    let zeros = Payload::Command(Bytes::from(vec![0; 1600]));
-    append(
-        &log,
-        vec![
-            LogEntry {
-                id: id(2, 58),
-                payload: zeros,
-            },
-            entry(2, 59, 700),
-        ],
-    );
+    let zeros = LogEntry {
+        id: id(2, 58),
+        payload: Payload::Command(Bytes::from(vec![0; 1600])),
+    };
+    append(&log, vec![zeros, entry(2, 59, 700)]);
     append(&log, vec![entry(2, 60, 30)]);
     append(&log, vec![entry(2, 61, 900), entry(2, 62, 0)]);
     let (state, entries) = (log.state(), crate::helpers::all(&log));
@@ -94,11 +83,9 @@ fn wrong_after_flips(disk: &SimDisk, expected: &Recovered, read: fn(Survey) -> R
 }
 
 fn segments(disk: &SimDisk) -> Vec<String> {
-    let names = disk.list().expect("list");
+    let mut names = disk.list().expect("list");
+    names.retain(|name| name.ends_with(".log"));
     names
-        .into_iter()
-        .filter(|name| name.ends_with(".log"))
-        .collect()
 }
 
 #[test]
