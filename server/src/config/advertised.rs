@@ -165,7 +165,7 @@ mod tests {
                 "http://n1:1",
                 "http://n2:1",
                 "--initial-cluster has a=http://n1:1 but missing from --initial-advertise-peer-urls=http://n2:1; \
-                 n1 is [10.0.0.1], n2 is [10.0.0.2]",
+                 n1 resolves to [10.0.0.1], n2 resolves to [10.0.0.2]",
             ),
             (
                 "http://n1:1",
