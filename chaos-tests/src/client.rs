@@ -17,7 +17,7 @@ use pb::maintenance_client::MaintenanceClient;
 use pb::watch_client::WatchClient;
 use tonic::{Code, Status};
 
-pub use self::dial::{Connection, Dial, Stream, Tokens, Users, tcp};
+pub use self::dial::{Connection, Dial, ROOT, Stream, Tokens, Users, password_of, tcp};
 use crate::history::{
     Answer, CallerId, Error, Member, Operation, Outcome, Record, Recorder, Request,
 };
@@ -39,7 +39,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client of `member` that authenticates as its workload's user.
+    /// Creates a client of `member` that authenticates as root.
     pub fn new(
         dial: &Dial,
         recorder: &Recorder,
@@ -47,7 +47,7 @@ impl Client {
         member: Member,
         call_timeout: Duration,
     ) -> Self {
-        let user = dial.user_of(workload);
+        let user = dial.user(ROOT);
         Self::of_user(dial, recorder, workload, member, call_timeout, user)
     }
 

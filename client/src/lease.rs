@@ -7,19 +7,9 @@ use pb::lease_client::LeaseClient;
 use tokio::sync::oneshot;
 
 use crate::core::call;
-use crate::renewals::RenewalRequest;
+use crate::renewals::{Renewal, RenewalRequest};
 use crate::retry::Rpc;
-use crate::{BootInstant, Client, Error};
-
-/// A successful renewal of a lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Renewal {
-    /// The time at which the request was *sent*. The server restarts the TTL later than this, so a deadline computed from
-    /// `sent` passes before the lease expires on the server.
-    pub sent: BootInstant,
-    /// The time to live, counted from `sent`.
-    pub ttl: Duration,
-}
+use crate::{Client, Error};
 
 impl Client {
     /// Grants a lease. `ttl` is rounded up to whole seconds and to the server's minimum, and the response contains the granted

@@ -17,7 +17,17 @@ use tonic::{Status, Streaming};
 
 use crate::core::Core;
 use crate::retry::{self, Failure};
-use crate::{BootInstant, Error, Refusal, Renewal};
+use crate::{BootInstant, Error, Refusal};
+
+/// A successful renewal of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Renewal {
+    /// The time at which the request was *sent*. The server restarts the TTL later than this, so a deadline computed from
+    /// `sent` passes before the lease expires on the server.
+    pub sent: BootInstant,
+    /// The time to live, counted from `sent`.
+    pub ttl: Duration,
+}
 
 type Reply = Result<Option<Renewal>, Error>;
 

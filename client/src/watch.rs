@@ -1,13 +1,12 @@
 //! The Watch API.
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::mvccpb;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::mailbox::Mailbox;
 use crate::watch_hub::Command;
-use crate::{Error, Get};
+use crate::{Get, Notification, WatchError};
 
 /// A request to watch a key or a range of keys.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -82,36 +81,6 @@ impl Watch {
         self.request.progress_notify = true;
         self
     }
-}
-
-/// A batch of events, or a progress notification, received by a [`Watcher`].
-#[derive(Clone, Debug, PartialEq)]
-pub struct Notification {
-    /// The revision up to which all events have been delivered, counting those in this notification.
-    pub revision: i64,
-    /// All events of one or more revisions, in order. Empty for a progress notification.
-    pub events: Vec<mvccpb::Event>,
-}
-
-/// The error that ended a watch.
-#[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum WatchError {
-    /// Undelivered events have been compacted. Read the keys again, and start a new watch after the revision of that read.
-    #[error("revisions below {compact_revision} are compacted")]
-    Compacted {
-        /// The oldest revision at which a watch can still start.
-        compact_revision: i64,
-    },
-    /// The server canceled the watch.
-    #[error("the server canceled the watch: {reason}")]
-    Canceled {
-        /// The reason that the server gave.
-        reason: String,
-    },
-    /// The watch could not be started or resumed.
-    #[error(transparent)]
-    Failed(#[from] Error),
 }
 
 /// An active watch. It survives connection and member failures, and can outlive the client that started it. After a failure, it

@@ -21,8 +21,14 @@ use tonic::{Code, Status};
 use tower::{Service, service_fn};
 
 use crate::history::Member;
-use crate::workload::auth;
-use crate::workload::users;
+
+/// The root user and role.
+pub const ROOT: &str = "root";
+
+/// Returns a user's password.
+pub fn password_of(user: &str) -> String {
+    format!("{user}'s secret")
+}
 
 /// Opens connections to members, over a network or in memory.
 #[derive(Clone)]
@@ -99,11 +105,11 @@ impl Dial {
         &self.users
     }
 
-    /// Returns the user of a workload's clients.
-    pub fn user_of(&self, workload: &'static str) -> &'static str {
+    /// Returns `name`, or the empty user while authentication is disabled.
+    pub fn user(&self, name: &'static str) -> &'static str {
         match self.users {
             Users::Nobody => "",
-            Users::Certificates | Users::Tokens(_) => users::of(workload),
+            Users::Certificates | Users::Tokens(_) => name,
         }
     }
 
@@ -199,7 +205,7 @@ impl Login {
         }
         let request = pb::AuthenticateRequest {
             name: self.user.clone(),
-            password: auth::password_of(&self.user),
+            password: password_of(&self.user),
         };
         match AuthClient::new(channel).authenticate(request).await {
             Ok(answer) => {

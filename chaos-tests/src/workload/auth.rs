@@ -6,15 +6,8 @@ use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 
 use super::kv_ops::prefix_end;
+pub use crate::client::{ROOT, password_of};
 use crate::history::Request;
-
-/// The root user and role.
-pub const ROOT: &str = "root";
-
-/// Returns a user's password.
-pub fn password_of(user: &str) -> String {
-    format!("{user}'s secret")
-}
 
 /// A request that adds a user.
 pub fn user(name: &str, has_password: bool) -> Request {

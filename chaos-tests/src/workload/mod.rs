@@ -124,7 +124,12 @@ impl Context {
 
     /// A client of `workload` at `member`.
     pub fn client(&self, workload: &'static str, member: Member) -> Client {
-        self.client_of_user(workload, member, self.dial.user_of(workload))
+        self.client_of_user(workload, member, self.user_of(workload))
+    }
+
+    /// Returns the user of a workload's clients.
+    pub fn user_of(&self, workload: &'static str) -> &'static str {
+        self.dial.user(users::of(workload))
     }
 
     /// A client of `workload` at `member` that authenticates as `user`.

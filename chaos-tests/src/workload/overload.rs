@@ -104,8 +104,8 @@ impl Overload {
     /// Opens a separate connection to a random member.
     fn channel(&mut self) -> Connection {
         let member = self.member();
-        let dial = &self.context.dial;
-        dial.channel(member, dial.user_of(WORKLOAD))
+        let user = self.context.user_of(WORKLOAD);
+        self.context.dial.channel(member, user)
     }
 
     fn member(&mut self) -> Member {

@@ -327,7 +327,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         &settings,
         &tls,
         &addresses,
-        &first_start,
+        first_start.cluster.values().flatten(),
         &data_dir,
         &mut warnings,
     )?;

@@ -6,7 +6,7 @@ use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ALL_VERSIONS, CipherSuite, SupportedProtocolVersion};
 
 use super::settings::Settings;
-use super::{Addresses, FirstStart, Url, list};
+use super::{Addresses, Url, list};
 
 /// TLS settings for one class of listeners: client and metrics, or peer.
 #[derive(Clone, Debug)]
@@ -245,11 +245,11 @@ impl Tls {
     }
 
     /// Resolves the settings for incoming and outgoing peer connections. Returns `None` if no flag or peer URL calls for TLS.
-    pub(super) fn of_peers(
+    pub(super) fn of_peers<'a>(
         settings: &Settings,
         common: &Common,
         addresses: &Addresses,
-        first_start: &FirstStart,
+        mut initial_peers: impl Iterator<Item = &'a Url>,
         data_dir: &Path,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Self>, String> {
@@ -283,13 +283,12 @@ impl Tls {
             identifies_clients.then_some("--peer-client-cert-auth"),
             warnings,
         );
-        let mut others = first_start.cluster.values().flatten();
         let is_needed = listens.is_some()
             || given.is_some()
             || is_auto
             || authorities.is_some()
             || addresses.advertise_peers.iter().any(Url::is_encrypted)
-            || others.any(Url::is_encrypted);
+            || initial_peers.any(Url::is_encrypted);
         if !is_needed {
             return Ok(None);
         }

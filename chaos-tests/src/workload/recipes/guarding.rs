@@ -28,7 +28,7 @@ const LATE_US: RangeInclusive<u64> = 0..=20_000;
 
 /// Installs the write guard. Some servers do not support it.
 pub async fn guard(context: &Context) -> bool {
-    let root = context.dial.user_of(auth::ROOT);
+    let root = context.dial.user(auth::ROOT);
     for member in (1..=context.members).cycle() {
         let mut baton = Baton::new(context.dial.channel(member, root));
         let added = baton.add_guard(AddGuardRequest {

@@ -32,7 +32,7 @@ impl Process {
     pub fn start(context: &Context) -> Self {
         let (far, cut) = (context.dial.clone(), watch::Sender::new(false));
         let is_cut = cut.subscribe();
-        let user = far.user_of(RECIPES);
+        let user = context.user_of(RECIPES);
         let users = far.users().clone();
         let dial = Dial::new(move |member, user| {
             connect(far.clone(), member, user.to_owned(), is_cut.clone())
