@@ -47,13 +47,7 @@ impl ForeignKeys {
 fn first_if_foreign(state: &State, directory: &KeyRange) -> Option<Bytes> {
     let first = state.first_created(directory)?;
     let name = directory.start().strip_suffix(b"/")?;
-    let lease = std::str::from_utf8(&first[directory.start().len()..]).ok();
-    let lease = lease.and_then(|lease| i64::from_str_radix(lease, 16).ok());
-    let is_sessions = lease.is_some_and(|id| {
-        let attached = state
-            .lease(id)
-            .is_some_and(|lease| lease.keys.contains(first));
-        attached && keys::waiter(name, id) == first
-    });
+    let lease = state.lease_of(first)?;
+    let is_sessions = lease != 0 && keys::waiter(name, lease) == first;
     (!is_sessions).then(|| Bytes::copy_from_slice(first))
 }
