@@ -19,9 +19,9 @@ pub enum Counter {
     ///
     /// Adding N reserves the IDs from sum-N to sum-1. The sum itself belongs to the next reservation.
     Add {
-        /// The name of the counter, which is 0 at first
+        /// Counter name. A new counter starts at 0
         name: String,
-        /// How much
+        /// Amount to add
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         number: i64,
     },
