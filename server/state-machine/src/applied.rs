@@ -9,7 +9,7 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
 use crate::changes::Change;
-use crate::{NotHeld, Rev, RowChange, v2};
+use crate::{Rev, RowChange, v2};
 
 /// The outcome of one entry.
 #[derive(Debug)]
@@ -263,4 +263,36 @@ impl Previous {
 pub enum EventKind {
     Put,
     Delete,
+}
+
+/// The exclusive holder of a lock, or the leader of an election.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    /// The holder's key.
+    pub key: Bytes,
+    /// Create revision of the key.
+    pub fencing_token: i64,
+}
+
+/// Why a guard refused a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotHeld {
+    /// The guarded prefix.
+    pub prefix: Bytes,
+    /// The lock that has to be held.
+    pub lock: Bytes,
+    /// The current holder, if the caller is permitted to see it.
+    pub holder: Option<Holder>,
+    /// Whether the lock is free.
+    pub is_free: bool,
+    /// The fencing tokens that came with the request.
+    pub given: Vec<i64>,
+}
+
+/// What an entry changed, besides the state itself.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub events: Vec<Arc<RevisionEvents>>,
+    pub effects: Vec<Effect>,
+    pub rows: Vec<RowChange>,
 }

@@ -2,16 +2,7 @@
 
 use baton_proto::mvccpb::KeyValue;
 
-use crate::Previous;
-
-/// The position of a change in the history: its revision and sub-revision.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Rev {
-    /// The revision.
-    pub main: i64,
-    /// Zero-based index of the change within the revision.
-    pub sub: i64,
-}
+use crate::{Previous, Rev};
 
 /// Storage for all values. The state caches only the newest value of each key, within its [limits](crate::ValueCacheLimits).
 ///

@@ -7,8 +7,9 @@ use baton_proto::etcdserverpb::PutRequest;
 pub use baton_recipes_core::REVISION_BUMP_KEY;
 use bytes::Bytes;
 
+use crate::applied::Changes;
 use crate::archive::ResponseContext;
-use crate::revision::{Changes, NextRevision};
+use crate::revision::NextRevision;
 use crate::{RevisionEvents, State};
 
 /// No bump goes beyond this revision, so that later writes cannot overflow.

@@ -13,7 +13,7 @@ use baton_proto::log::{Caller, Command, StoredAnswer};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::{Applied, ApplyError, Remembered, Response, RowChange, State, rows};
+use crate::{Applied, ApplyError, Remembered, Response, RowChange, rows};
 
 /// Maximum number of stored responses.
 const RESPONSES_MAX: usize = 100_000;
@@ -191,12 +191,9 @@ impl DedupTable {
         }
         rows
     }
-}
 
-impl State {
-    /// Returns the encoded responses that are kept to deduplicate retries, oldest first.
-    pub fn stored_responses(&self) -> impl Iterator<Item = &Bytes> {
-        self.answers.kept.iter()
+    pub fn responses(&self) -> impl Iterator<Item = &Bytes> {
+        self.kept.iter()
     }
 }
 

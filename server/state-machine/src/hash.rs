@@ -8,7 +8,7 @@ use crate::arena::Arena;
 use crate::changes::Change;
 use crate::index::visit;
 use crate::key_range::KeyRange;
-use crate::{Archive, State, rows};
+use crate::{ApplyError, Archive, State, rows};
 
 /// A hash of everything readable between two revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +40,27 @@ struct Hashed {
     change: Change,
     /// `None` if the value is not cached.
     value: Option<Bytes>,
+}
+
+impl State {
+    /// Starts hashing the readable history up to `revision` (0 for the newest).
+    ///
+    /// # Errors
+    /// The revision was compacted or is not reached yet.
+    pub fn begin_hash(&self, revision: i64) -> Result<HashScan, ApplyError> {
+        if revision > 0 && revision < self.compact_revision {
+            return Err(ApplyError::Compacted);
+        }
+        if revision > self.revision {
+            return Err(ApplyError::FutureRevision);
+        }
+        let revision = if revision == 0 {
+            self.revision
+        } else {
+            revision
+        };
+        Ok(HashScan::new(revision, self.compact_revision))
+    }
 }
 
 impl HashScan {

@@ -32,6 +32,14 @@ pub struct HistoryScan {
     copies: Arena,
 }
 
+impl State {
+    /// Starts a scan for the changes to a range in revisions `from..=to`. Changes below the compact revision may be missing;
+    /// the caller must reject such requests.
+    pub fn begin_history(&self, range: &KeyRange, from: i64, to: i64) -> HistoryScan {
+        HistoryScan::new(range.clone(), from, to, self.compact_revision)
+    }
+}
+
 impl HistoryScan {
     pub(crate) fn new(range: KeyRange, from: i64, to: i64, compact_revision: i64) -> Self {
         HistoryScan {

@@ -6,9 +6,10 @@ use baton_recipes_core::wait_queue::keys;
 use baton_recipes_core::{RESERVED, counter, parse_decimal, txn};
 use bytes::Bytes;
 
+use crate::applied::Changes;
 use crate::archive::ResponseContext;
 use crate::entry::with_value;
-use crate::revision::{Changes, NextRevision};
+use crate::revision::NextRevision;
 use crate::{ApplyError, KeyRange, Lease, Response, State};
 
 impl State {

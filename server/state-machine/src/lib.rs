@@ -7,6 +7,7 @@
 
 mod alarm;
 mod applied;
+mod apply;
 mod archive;
 mod arena;
 mod auth;
@@ -17,9 +18,11 @@ mod cost;
 mod dedup;
 mod directories;
 mod entry;
+mod guard_check;
 mod guards;
 mod hash;
 mod history;
+mod hold_recording;
 mod holds;
 mod index;
 mod index_builder;
@@ -43,14 +46,14 @@ mod values;
 mod wait_queue;
 
 pub use applied::{
-    Applied, ApplyError, Effect, Event, EventKind, Previous, Remembered, Response, RevisionEvents,
+    Applied, ApplyError, Effect, Event, EventKind, Holder, NotHeld, Previous, Remembered, Response,
+    RevisionEvents,
 };
-pub use archive::{Archive, Rev};
+pub use archive::Archive;
 pub use arena::Arena;
 pub use auth::{Access, Auth, RECIPE_RULES_LEVEL, ROOT, Rights, has_no_password};
 pub use bump::REVISION_BUMP_KEY;
 pub use compaction::{CompactCursor, rows_before};
-pub use guards::NotHeld;
 pub use hash::{HashKv, HashScan};
 pub use history::{HistoryScan, PastEvent};
 pub use index::Size;
@@ -59,11 +62,10 @@ pub use key_range::KeyRange;
 pub use lease::Lease;
 pub use load::{LoadError, Loading};
 pub use range_scan::RangeScan;
-pub use rows::COMPACT as COMPACT_KEY;
+pub use rows::{COMPACT as COMPACT_KEY, Rev};
 pub use state::State;
 pub use txn_scan::TxnScan;
 pub use values::ValueCacheLimits;
-pub use wait_queue::Holder;
 
 /// One changed row of the state store: what survives a restart, and what a snapshot is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]

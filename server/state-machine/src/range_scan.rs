@@ -12,7 +12,7 @@ use crate::changes::Change;
 use crate::entry::{KeyEntry, Visible};
 use crate::index::Index;
 use crate::key_range::KeyRange;
-use crate::{Archive, State};
+use crate::{ApplyError, Archive, State};
 
 /// Maximum number of keys to look up at once through the directory index.
 const LOOKUP_MAX: usize = 4096;
@@ -101,6 +101,33 @@ impl Order {
         } else {
             ordering
         }
+    }
+}
+
+impl State {
+    /// Starts a range read at the requested revision, or at the newest if that is 0 or less.
+    ///
+    /// # Errors
+    /// The revision was compacted or is not reached yet, or the data is known to be corrupt.
+    pub fn begin_range(&self, request: &RangeRequest) -> Result<RangeScan, ApplyError> {
+        self.alarms.admit()?;
+        let revision = if request.revision > 0 {
+            request.revision
+        } else {
+            self.revision
+        };
+        if revision > self.revision {
+            return Err(ApplyError::FutureRevision);
+        }
+        if revision < self.compact_revision {
+            return Err(ApplyError::Compacted);
+        }
+        Ok(RangeScan::new(
+            self,
+            request,
+            revision,
+            revision == self.revision,
+        ))
     }
 }
 

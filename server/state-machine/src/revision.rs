@@ -6,18 +6,12 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse};
 use bytes::Bytes;
 
+use crate::applied::Changes;
 use crate::archive::ResponseContext;
 use crate::index::Written;
 use crate::key_range::KeyRange;
-use crate::{Effect, Event, EventKind, Rev, RevisionEvents, RowChange, State};
-
-/// What an entry changed, besides the state itself.
-#[derive(Debug, Default)]
-pub(crate) struct Changes {
-    pub events: Vec<Arc<RevisionEvents>>,
-    pub effects: Vec<Effect>,
-    pub rows: Vec<RowChange>,
-}
+use crate::mutants::revoke_unordered;
+use crate::{Effect, Event, EventKind, Rev, RevisionEvents, RowChange, State, rows};
 
 /// A revision under construction. If nothing is written through it, the store revision does not change. The caller must have
 /// checked that all its operations will succeed.
@@ -173,5 +167,23 @@ impl<'a> NextRevision<'a> {
                 events: self.events,
             }));
         }
+    }
+}
+
+impl State {
+    /// Removes a lease and its keys, all in one revision. False if there is no such lease.
+    pub(crate) fn end_lease(&mut self, id: i64, changes: &mut Changes) -> bool {
+        let Some(lease) = self.leases.revoke(id) else {
+            return false;
+        };
+        changes.rows.push(rows::removed_lease(id));
+        changes.effects.push(Effect::LeaseRevoked { id });
+        let mut next = NextRevision::begin(self, changes);
+        revoke_unordered(&lease.keys, |key| next.delete_key(key));
+        for key in lease.keys {
+            next.delete_key(key);
+        }
+        next.commit();
+        true
     }
 }

@@ -28,7 +28,7 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use crate::{Rev, RowChange, Table};
+use crate::{RowChange, Table};
 
 /// Bytes of a revision key, without the mark of a tombstone.
 pub(crate) const REV_KEY_LEN: usize = 17;
@@ -48,6 +48,15 @@ pub(crate) const LEASE: &[u8] = b"lease/";
 pub(crate) const MEMBER: &[u8] = b"member/";
 /// Prefix of the server layer's rows, which the state machine ignores.
 pub(crate) const SERVER: &[u8] = b"server/";
+
+/// The position of a change in the history: its revision and sub-revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Rev {
+    /// The revision.
+    pub main: i64,
+    /// Zero-based index of the change within the revision.
+    pub sub: i64,
+}
 
 impl Rev {
     /// The key of the row of a pair written here, in [`Table::Rev`]. (Tombstones have one byte more.)

@@ -16,6 +16,28 @@ pub struct TxnScan {
     ranges: Vec<Option<RangeScan>>,
 }
 
+impl State {
+    /// Whether a transaction must go through the Raft log, which is true unless it contains only ranges. A nested
+    /// transaction always counts as a write.
+    pub fn is_write_txn(txn: &TxnRequest) -> bool {
+        txn::is_write(txn)
+    }
+
+    /// Starts a [read-only](Self::is_write_txn) transaction. Its conditions may read values from `archive`.
+    ///
+    /// # Errors
+    /// A range of the branch taken asks for a revision that was compacted or is not reached yet, or
+    /// the data is known to be corrupt.
+    pub fn begin_txn(
+        &self,
+        txn: &TxnRequest,
+        archive: &dyn Archive,
+    ) -> Result<TxnScan, ApplyError> {
+        self.alarms.admit()?;
+        TxnScan::new(self, txn, archive)
+    }
+}
+
 impl TxnScan {
     pub(crate) fn new(
         state: &State,

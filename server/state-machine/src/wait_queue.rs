@@ -1,20 +1,10 @@
 //! Wait queue queries: the live keys of a directory, ordered by create revision.
 
 use baton_recipes_core::wait_queue::keys;
-use bytes::Bytes;
 
-use crate::State;
 use crate::entry::KeyEntry;
 use crate::key_range::KeyRange;
-
-/// The exclusive holder of a lock, or the leader of an election.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
-    /// The holder's key.
-    pub key: Bytes,
-    /// Create revision of the key.
-    pub fencing_token: i64,
-}
+use crate::{Holder, State};
 
 impl State {
     /// Returns the exclusive holder of a lock or election. Readers are not holders here.

@@ -8,6 +8,9 @@ use bytes::Bytes;
 
 use crate::{ApplyError, KeyRange};
 
+/// First feature level whose commands are authorized with the [rules for recipe keys](Rights::has_recipe_rules).
+pub const RECIPE_RULES_LEVEL: u32 = 10;
+
 /// The kind of access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -42,7 +45,7 @@ impl<'a> Rights<'a> {
     /// on a command, now and when it replays the log. So the level in the command selects the rules, not that of the cluster.
     pub(super) fn at_level(self, level: u32) -> Self {
         Self {
-            has_recipe_rules: level >= super::RECIPE_RULES_LEVEL,
+            has_recipe_rules: level >= RECIPE_RULES_LEVEL,
             ..self
         }
     }

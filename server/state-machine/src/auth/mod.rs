@@ -10,17 +10,15 @@ use baton_proto::authpb::{Permission, User, UserAddOptions};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{AssignToken, Caller, StoredAuth};
 
-pub use grants::{Access, Rights};
+pub use grants::{Access, RECIPE_RULES_LEVEL, Rights};
 pub(crate) use grants::{Role, is_range};
 
+use crate::applied::Changes;
 use crate::mutants::{Mutant, planted};
-use crate::revision::Changes;
 use crate::{ApplyError, Effect, Response, rows};
 
 /// Name of the superuser and of its role.
 pub const ROOT: &str = "root";
-/// First feature level whose commands are authorized with the [rules for recipe keys](Rights::has_recipe_rules).
-pub const RECIPE_RULES_LEVEL: u32 = 10;
 
 /// Users and roles.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Refusal, Tree, code, parent, parents};
 use crate::Effect;
-use crate::revision::Changes;
+use crate::applied::Changes;
 
 impl Tree {
     /// Applies a change, or returns the reason for rejecting it.
