@@ -20,7 +20,7 @@ pub const ABSENT: Value = 0;
 /// Stands for all values that no precondition mentions.
 const UNASKED: Value = Value::MAX;
 
-/// What an operation requires of the key's value.
+/// An operation's precondition on the key's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precondition {
     /// Any value.

@@ -32,7 +32,7 @@ const STABLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long after a fault or stall its effects are excused.
 const AFTERMATH: Nanos = 5_000_000_000;
 
-/// Judges a history. Facts: `taken`, `refused`, `without an answer`, `too large and refused`, `others served meanwhile`,
+/// Checks a history. Fact keys: `taken`, `refused`, `without an answer`, `too large and refused`, `others served meanwhile`,
 /// `others under load alone`, `looks at leaders under load alone`.
 ///
 /// Leader stability is checked only if the election timeout is long enough.

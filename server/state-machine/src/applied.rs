@@ -289,7 +289,7 @@ pub struct NotHeld {
     pub given: Vec<i64>,
 }
 
-/// What an entry changed, besides the state itself.
+/// Side effects of applying an entry, apart from the change to the state itself.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub events: Vec<Arc<RevisionEvents>>,

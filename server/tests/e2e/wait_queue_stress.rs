@@ -70,7 +70,7 @@ enum PendingCall {
     Campaign(Call<CampaignResponse>),
 }
 
-/// What a call has acquired.
+/// A hold that a call acquired.
 enum Hold {
     Lock(Bytes),
     Leadership(LeaderKey),

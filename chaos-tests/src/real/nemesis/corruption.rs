@@ -92,7 +92,7 @@ pub(super) async fn files(
         }
         drop(excuses);
         let text = restart_stopped(&nodes).await?;
-        injection.healed(format!("made anew by the member itself; {text}"));
+        injection.healed(format!("the member rebuilt it by itself; {text}"));
         return Ok(());
     }
     if rebuilds && nodes.iter().any(|node| node.runs()) {
