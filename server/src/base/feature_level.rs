@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 10;
+pub const LEVEL: u32 = 11;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -37,6 +37,8 @@ pub const WITH_ENDED_LEASES: u32 = 9;
 pub const WITH_DIVERGENCE_CHECKS: u32 = 10;
 /// First feature level at which keys that the server attaches to a lease need no permission from the lease's owner.
 pub const WITH_SERVER_KEYS: u32 = 10;
+/// First feature level that supports quotas and the storage reserve.
+pub const WITH_QUOTAS: u32 = 11;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
