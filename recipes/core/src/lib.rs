@@ -12,6 +12,7 @@ pub mod double_barrier;
 pub mod job_queue;
 pub mod latch;
 pub mod name;
+pub mod priority;
 pub mod rate_limiter;
 pub mod run_once;
 pub mod session;

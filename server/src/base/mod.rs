@@ -7,3 +7,4 @@ pub(crate) mod cluster_version;
 pub(crate) mod core_thread;
 pub mod feature_level;
 pub(crate) mod log_throttle;
+pub mod memory;

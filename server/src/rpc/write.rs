@@ -2,6 +2,7 @@
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
+use baton_recipes_core::priority::Priority;
 use prost::Message;
 
 use super::Context;
@@ -16,6 +17,12 @@ pub(crate) trait Write: Proposal<Response: Message> {
     /// Estimated number of bytes that the request may add to the store.
     fn cost(&self) -> u64 {
         0
+    }
+
+    /// Decides how early the request is refused when the store is full or the member is overloaded. The default suits
+    /// administration, which must keep working then.
+    fn priority(&self) -> Priority {
+        Priority::Release
     }
 
     /// Validates the request without reading the state.
@@ -64,6 +71,10 @@ impl Write for pb::PutRequest {
         put_cost(self)
     }
 
+    fn priority(&self) -> Priority {
+        Priority::of_put(self)
+    }
+
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
         validate::put(self)
     }
@@ -72,6 +83,10 @@ impl Write for pb::PutRequest {
 }
 
 impl Write for pb::DeleteRangeRequest {
+    fn priority(&self) -> Priority {
+        Priority::of_delete(self)
+    }
+
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
         validate::delete_range(self)
     }
@@ -84,6 +99,10 @@ impl Write for pb::TxnRequest {
         txn_cost(self)
     }
 
+    fn priority(&self) -> Priority {
+        Priority::of_txn(self)
+    }
+
     fn validate(&self, limits: &Limits) -> Result<(), RpcError> {
         validate::txn(self, limits.max_txn_ops)
     }
@@ -94,6 +113,10 @@ impl Write for pb::TxnRequest {
 impl Write for pb::LeaseGrantRequest {
     fn cost(&self) -> u64 {
         lease_cost()
+    }
+
+    fn priority(&self) -> Priority {
+        Priority::Acquire
     }
 
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {

@@ -41,6 +41,19 @@ pub enum Dir {
 }
 
 impl Dir {
+    const ALL: [Self; 10] = [
+        Self::Job,
+        Self::Body,
+        Self::Item,
+        Self::Later,
+        Self::Dead,
+        Self::Group,
+        Self::Dedup,
+        Self::Claim,
+        Self::Attempt,
+        Self::Line,
+    ];
+
     fn name(self) -> &'static str {
         match self {
             Self::Job => "job",
@@ -55,6 +68,18 @@ impl Dir {
             Self::Line => "line",
         }
     }
+}
+
+/// Returns the name of the queue and the directory that `key` is in.
+pub(crate) fn split_key(key: &[u8]) -> Option<(&[u8], Dir)> {
+    let mut segments = key
+        .strip_prefix(PREFIX.as_bytes())?
+        .split(|byte| *byte == b'/');
+    let (queue, name) = (segments.next()?, segments.next()?);
+    let dir = Dir::ALL
+        .into_iter()
+        .find(|dir| dir.name().as_bytes() == name)?;
+    Some((queue, dir))
 }
 
 /// Builds and parses the keys of one queue.

@@ -29,6 +29,7 @@ pub use claim::{Candidate, Claimant, Claimed, promote};
 pub use dead_letter::{dead_letters, discard, revive};
 pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob};
+pub(crate) use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};
 pub use push::{Batch, duplicate_of};
 
