@@ -410,19 +410,25 @@ pub struct StateHashResponse {
     #[prost(fixed64, tag = "3")]
     pub incarnation: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewRequest {
     #[prost(int64, tag = "1")]
     pub id: i64,
     /// Same as in `ReadIndexRequest`.
     #[prost(uint64, tag = "2")]
     pub term: u64,
+    /// Further leases to renew. Earlier releases ignore them.
+    #[prost(int64, repeated, tag = "3")]
+    pub more_ids: ::prost::alloc::vec::Vec<i64>,
 }
 /// `ttl` is in seconds, or 0 if the lease no longer exists.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewResponse {
     #[prost(int64, tag = "1")]
     pub ttl: i64,
+    /// The TTL of each lease in `more_ids`. Empty from an earlier release.
+    #[prost(int64, repeated, tag = "2")]
+    pub more_ttls: ::prost::alloc::vec::Vec<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRemainingRequest {

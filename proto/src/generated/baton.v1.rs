@@ -310,8 +310,7 @@ pub struct Instance {
     /// Address at which clients reach the instance, such as `10.0.0.7:8080`. Required.
     #[prost(string, tag = "1")]
     pub address: ::prost::alloc::string::String,
-    /// ID within the service, which must not contain `/`. Default: `address`. A new registration with the same ID replaces the old
-    /// one.
+    /// ID within the service, which may be any text. Default: `address`. A new registration with the same ID replaces the old one.
     #[prost(string, tag = "2")]
     pub id: ::prost::alloc::string::String,
     /// Load-balancing weight, relative to the other instances. Default: 1.
@@ -383,6 +382,32 @@ pub struct FindServiceResponse {
     /// All registered instances, ordered by ID. Empty for an unknown service.
     #[prost(message, repeated, tag = "1")]
     pub instances: ::prost::alloc::vec::Vec<Instance>,
+}
+/// A batch of changes to a service. Empty in a keepalive.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceChanges {
+    /// Whether `instances` replaces everything that the client knows. Set in the first response, and possibly in later ones.
+    #[prost(bool, tag = "1")]
+    pub snapshot: bool,
+    /// Instances that were added or changed.
+    #[prost(message, repeated, tag = "2")]
+    pub instances: ::prost::alloc::vec::Vec<Instance>,
+    /// IDs of the removed instances.
+    #[prost(string, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A batch of changes to a group. Empty in a keepalive.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupChanges {
+    /// Whether `members` replaces everything that the client knows. Set in the first response, and possibly in later ones.
+    #[prost(bool, tag = "1")]
+    pub snapshot: bool,
+    /// Members that joined or changed.
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<Member>,
+    /// Names of the members that left.
+    #[prost(string, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupRequest {
@@ -508,6 +533,9 @@ pub struct WhyResponse {
     /// read them.
     #[prost(message, repeated, tag = "3")]
     pub deadlock: ::prost::alloc::vec::Vec<Wait>,
+    /// Whether the wait-for graph was too large to search. `waits` and `deadlock` are then empty, although there may be a deadlock.
+    #[prost(bool, tag = "4")]
+    pub incomplete: bool,
 }
 /// An edge of the wait-for graph.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1031,6 +1059,87 @@ pub struct Guard {
     /// Name of the lock or election that writers must hold.
     #[prost(string, tag = "2")]
     pub lock: ::prost::alloc::string::String,
+}
+/// Exactly one of `prefix`, `queue` and `user` must be set, to at most 1024 bytes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaRequest {
+    /// Key prefix to limit. A write must fit the quotas of all its prefixes.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the job queue to limit.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the user whose request rate to limit. Takes effect while authentication is enabled.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    /// Maximum total size of the live keys and values of a prefix, or of the jobs of a queue. No limit if absent.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_bytes: ::core::option::Option<u64>,
+    /// Maximum number of live keys of a prefix, or of jobs of a queue in any state. No limit if absent.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_keys: ::core::option::Option<u64>,
+    /// Sustained requests per second that each member accepts from the user. At least 1.
+    #[prost(uint32, tag = "6")]
+    pub rate: u32,
+    /// Requests that each member accepts at once from a user who has been idle. Defaults to `rate`.
+    #[prost(uint32, tag = "7")]
+    pub burst: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaResponse {}
+/// Exactly one field must be set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveQuotaRequest {
+    /// Prefix of the quota, exactly as it was set.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the user.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveQuotaResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQuotasRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQuotasResponse {
+    /// Quotas on prefixes and queues in key order, then quotas on users by name.
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<Quota>,
+}
+/// A quota and its usage. Exactly one of `prefix`, `queue` and `user` is set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quota {
+    /// The limited key prefix.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the limited queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the limited user.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    /// Limit on `used_bytes`, if any.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_bytes: ::core::option::Option<u64>,
+    /// Limit on `used_keys`, if any.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_keys: ::core::option::Option<u64>,
+    /// Requests per second that each member accepts from the user.
+    #[prost(uint32, tag = "6")]
+    pub rate: u32,
+    /// Requests that each member accepts at once from the user.
+    #[prost(uint32, tag = "7")]
+    pub burst: u32,
+    /// Total size of the live keys and values. Of a queue, only the payloads and their keys count.
+    #[prost(uint64, tag = "8")]
+    pub used_bytes: u64,
+    /// Number of live keys. A job counts as one key.
+    #[prost(uint64, tag = "9")]
+    pub used_keys: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowRequest {
@@ -1653,6 +1762,34 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "WatchService"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Like `WatchService`, but streams a snapshot and then only the changes, which suits a large service. Both calls fail with
+        /// `FAILED_PRECONDITION` if the service has more than 100,000 instances.
+        ///
+        /// POST /v1/service/changes
+        pub async fn watch_service_changes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindServiceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ServiceChanges>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/WatchServiceChanges",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "WatchServiceChanges"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Lists the members of a group. Members join with `Hold`.
         ///
         /// POST /v1/group/list
@@ -1702,6 +1839,34 @@ pub mod baton_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "WatchGroup"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Like `WatchGroup`, but streams a snapshot and then only the changes, which suits a large group. Both calls fail with
+        /// `FAILED_PRECONDITION` if the group has more than 100,000 members.
+        ///
+        /// POST /v1/group/changes
+        pub async fn watch_group_changes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::GroupChanges>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/WatchGroupChanges",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "WatchGroupChanges"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Enqueues a job. Workers claim jobs with `Hold` or `TakeJobs`, and delivery is at least once. Without a request ID or a `key`,
@@ -2192,6 +2357,87 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListGuards"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a quota, or replaces all its limits. A quota limits the live keys under a prefix, the jobs of a queue, or a user's
+        /// request rate. A request that exceeds a quota has no effect and fails with `RESOURCE_EXHAUSTED`. Writes that do not increase
+        /// the usage always succeed, and renewals and releases are never rate limited.
+        ///
+        /// A cluster has at most 1000 quotas. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/set
+        pub async fn set_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/SetQuota");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SetQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a quota. Fails with `NOT_FOUND` if it does not exist. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/remove
+        pub async fn remove_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/RemoveQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "RemoveQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists quotas with their usage. A user without the `root` role gets its own rate limit and the quotas on keys that it may read.
+        ///
+        /// POST /v1/quota/list
+        pub async fn list_quotas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListQuotas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListQuotas"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Streams all values under a prefix, such as a configuration: immediately, after changes, and every 10 s as a keepalive. Every
         /// response is a full snapshot at one revision; intermediate states may be skipped. To resume after an error, call again.
         ///
@@ -2465,6 +2711,23 @@ pub mod baton_server {
             tonic::Response<Self::WatchServiceStream>,
             tonic::Status,
         >;
+        /// Server streaming response type for the WatchServiceChanges method.
+        type WatchServiceChangesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ServiceChanges, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Like `WatchService`, but streams a snapshot and then only the changes, which suits a large service. Both calls fail with
+        /// `FAILED_PRECONDITION` if the service has more than 100,000 instances.
+        ///
+        /// POST /v1/service/changes
+        async fn watch_service_changes(
+            &self,
+            request: tonic::Request<super::FindServiceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchServiceChangesStream>,
+            tonic::Status,
+        >;
         /// Lists the members of a group. Members join with `Hold`.
         ///
         /// POST /v1/group/list
@@ -2489,6 +2752,23 @@ pub mod baton_server {
             &self,
             request: tonic::Request<super::ListGroupRequest>,
         ) -> std::result::Result<tonic::Response<Self::WatchGroupStream>, tonic::Status>;
+        /// Server streaming response type for the WatchGroupChanges method.
+        type WatchGroupChangesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::GroupChanges, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Like `WatchGroup`, but streams a snapshot and then only the changes, which suits a large group. Both calls fail with
+        /// `FAILED_PRECONDITION` if the group has more than 100,000 members.
+        ///
+        /// POST /v1/group/changes
+        async fn watch_group_changes(
+            &self,
+            request: tonic::Request<super::ListGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchGroupChangesStream>,
+            tonic::Status,
+        >;
         /// Enqueues a job. Workers claim jobs with `Hold` or `TakeJobs`, and delivery is at least once. Without a request ID or a `key`,
         /// a retry may enqueue a duplicate. Fails with `RESOURCE_EXHAUSTED` if the queue would exceed `capacity`.
         ///
@@ -2694,6 +2974,40 @@ pub mod baton_server {
             request: tonic::Request<super::ListGuardsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListGuardsResponse>,
+            tonic::Status,
+        >;
+        /// Creates a quota, or replaces all its limits. A quota limits the live keys under a prefix, the jobs of a queue, or a user's
+        /// request rate. A request that exceeds a quota has no effect and fails with `RESOURCE_EXHAUSTED`. Writes that do not increase
+        /// the usage always succeed, and renewals and releases are never rate limited.
+        ///
+        /// A cluster has at most 1000 quotas. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/set
+        async fn set_quota(
+            &self,
+            request: tonic::Request<super::SetQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQuotaResponse>,
+            tonic::Status,
+        >;
+        /// Removes a quota. Fails with `NOT_FOUND` if it does not exist. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/remove
+        async fn remove_quota(
+            &self,
+            request: tonic::Request<super::RemoveQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQuotaResponse>,
+            tonic::Status,
+        >;
+        /// Lists quotas with their usage. A user without the `root` role gets its own rate limit and the quotas on keys that it may read.
+        ///
+        /// POST /v1/quota/list
+        async fn list_quotas(
+            &self,
+            request: tonic::Request<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Follow method.
@@ -3485,6 +3799,52 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
+                "/baton.v1.Baton/WatchServiceChanges" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchServiceChangesSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::ServerStreamingService<super::FindServiceRequest>
+                    for WatchServiceChangesSvc<T> {
+                        type Response = super::ServiceChanges;
+                        type ResponseStream = T::WatchServiceChangesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindServiceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::watch_service_changes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchServiceChangesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/baton.v1.Baton/ListGroup" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupSvc<T: Baton>(pub Arc<T>);
@@ -3559,6 +3919,52 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WatchGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/WatchGroupChanges" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchGroupChangesSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::ServerStreamingService<super::ListGroupRequest>
+                    for WatchGroupChangesSvc<T> {
+                        type Response = super::GroupChanges;
+                        type ResponseStream = T::WatchGroupChangesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::watch_group_changes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchGroupChangesSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4340,6 +4746,135 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListGuardsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/SetQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetQuotaSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SetQuotaRequest>
+                    for SetQuotaSvc<T> {
+                        type Response = super::SetQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::set_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetQuotaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/RemoveQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveQuotaSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::RemoveQuotaRequest>
+                    for RemoveQuotaSvc<T> {
+                        type Response = super::RemoveQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::remove_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveQuotaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListQuotas" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQuotasSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListQuotasRequest>
+                    for ListQuotasSvc<T> {
+                        type Response = super::ListQuotasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQuotasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_quotas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQuotasSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

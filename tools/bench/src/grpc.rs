@@ -49,7 +49,7 @@ struct Shared {
     state: Mutex<State>,
     /// Wakes the writer task.
     output: Notify,
-    /// Signals that the send window has grown.
+    /// Signals that the send window has grown, or that the server's settings have arrived.
     window: Notify,
 }
 
@@ -61,6 +61,7 @@ struct State {
     sent_fields: Vec<String>,
     window: i64,
     calls: BTreeMap<u32, Incoming>,
+    has_settings: bool,
     closed: Option<String>,
 }
 
@@ -69,6 +70,9 @@ struct State {
 struct Incoming {
     partial: BytesMut,
     messages: VecDeque<Bytes>,
+    /// Drops the response as it arrives, and delivers an empty message in its place.
+    discards: bool,
+    has_discarded: bool,
     ended: bool,
     waker: Option<Waker>,
 }
@@ -123,6 +127,34 @@ impl Connection {
         Ok(connections)
     }
 
+    /// Waits for the server's HTTP/2 settings. A server that is starting may accept connections long before it serves them.
+    pub async fn handshake(&self) -> Result<()> {
+        loop {
+            let changed = self.shared.window.notified();
+            if self.is_closed() {
+                bail!("{}: closed by the server", self.shared.authority);
+            }
+            if self.shared.state.lock().has_settings {
+                return Ok(());
+            }
+            changed.await;
+        }
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.shared.state.lock().closed.is_some()
+    }
+
+    /// Makes a unary call without buffering or decoding the response.
+    pub async fn call_and_discard(&self, path: &str, request: &impl Message) -> Result<()> {
+        let call = self.start(path, request, END_STREAM).await?;
+        if let Some(incoming) = self.shared.state.lock().calls.get_mut(&call.id) {
+            incoming.discards = true;
+        }
+        poll_fn(|context| call.poll(context.waker(), true)).await?;
+        Ok(())
+    }
+
     /// Makes a unary call.
     pub async fn call<A: Message + Default>(
         &self,
@@ -164,7 +196,7 @@ impl Connection {
 
 impl Shared {
     /// Waits until the connection window admits `length` bytes. Stream windows are ignored: they are never smaller,
-    /// and callers await a response before they send more.
+    /// and callers limit their unanswered messages.
     async fn send<T>(&self, length: usize, send: impl FnOnce(&mut State) -> T) -> Result<T> {
         let length = length + 5;
         if length > FIRST_WINDOW as usize {
@@ -328,7 +360,10 @@ impl State {
                     call.receive(payload);
                 }
             }
-            SETTINGS if flags & ACK == 0 => frame(&mut self.output, SETTINGS, ACK, 0, 0),
+            SETTINGS if flags & ACK == 0 => {
+                self.has_settings = true;
+                frame(&mut self.output, SETTINGS, ACK, 0, 0);
+            }
             PING if flags & ACK == 0 => {
                 frame(&mut self.output, PING, ACK, 0, payload.len());
                 self.output.extend(&payload);
@@ -343,6 +378,9 @@ impl State {
         if (ends || kind == RESET)
             && let Some(call) = self.calls.get_mut(&id)
         {
+            if ends && call.has_discarded {
+                call.messages.push_back(Bytes::new());
+            }
             call.ended = true;
             call.wake();
         }
@@ -358,6 +396,10 @@ impl Incoming {
     }
 
     fn receive(&mut self, payload: BytesMut) {
+        if self.discards {
+            self.has_discarded |= !payload.is_empty();
+            return;
+        }
         if self.partial.is_empty() {
             self.partial = payload;
         } else {
@@ -393,7 +435,7 @@ async fn read(shared: Arc<Shared>, mut socket: OwnedReadHalf) {
             Err(error) => return shared.close(&error.to_string()),
         }
         let mut state = shared.state.lock();
-        let window = state.window;
+        let before = (state.window, state.has_settings);
         while let Some(mut header) = input.get(..FRAME_HEADER) {
             let length = header.get_uint(3) as usize;
             let (kind, flags, id) = (header.get_u8(), header.get_u8(), header.get_u32());
@@ -416,7 +458,7 @@ async fn read(shared: Arc<Shared>, mut socket: OwnedReadHalf) {
         if !state.output.is_empty() {
             shared.output.notify_one();
         }
-        if state.window > window {
+        if (state.window, state.has_settings) != before {
             shared.window.notify_waiters();
         }
     }

@@ -1,5 +1,6 @@
 //! Baton's benchmarks. `load`, `compare`, `locks` and `profile` run the workloads of `scenarios` on one load generator;
-//! `jobs` stress-tests the job queue, and `queues` compares it with Redis and PostgreSQL.
+//! `jobs` stress-tests the job queue, and `queues` compares it with Redis and PostgreSQL. `sessions`, `overload` and `soak`
+//! are the pass/fail measurements of `acceptance`.
 //!
 //! Machines are noisy, so quote ratios of alternating rounds, and CPU time per operation rather than throughput.
 #![allow(
@@ -13,6 +14,7 @@
     reason = "measures real time"
 )]
 
+mod acceptance;
 mod compare;
 mod generator;
 mod grpc;
@@ -105,6 +107,12 @@ enum Command {
     Worker(jobs::Worker),
     /// Compares job queues on Baton, Redis and PostgreSQL under the same workload.
     Queues(queues::Options),
+    /// Checks that 100,000 leases keep their locks through a leader kill and a rolling restart, beside etcd.
+    Sessions(acceptance::sessions::Options),
+    /// Checks that locks stay held and fast at three times the saturating load of bulk reads and writes, beside etcd.
+    Overload(acceptance::overload::Options),
+    /// Checks that an hour of locks and jobs under a small storage quota causes no refusal and no growth.
+    Soak(acceptance::soak::Options),
 }
 
 fn main() -> Result<ExitCode> {
@@ -154,6 +162,9 @@ async fn run(command: Command) -> Result<()> {
         Command::Locks { targets, shape } => locks::run(&targets, &shape).await,
         Command::Jobs(options) => jobs::run(&options).await,
         Command::Queues(options) => queues::run(&options).await,
+        Command::Sessions(options) => acceptance::sessions::run(&options).await,
+        Command::Overload(options) => acceptance::overload::run(&options).await,
+        Command::Soak(options) => acceptance::soak::run(&options).await,
         Command::Worker(worker) => jobs::work(&worker).await,
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use baton_client::Raw;
-use baton_proto::etcdserverpb as pb;
+use baton_proto::{etcdserverpb as pb, v3lockpb};
 use bytes::Bytes;
 use pb::watch_client::WatchClient;
 use pb::watch_request::RequestUnion;
@@ -22,6 +22,9 @@ pub const RANGE: &str = "/etcdserverpb.KV/Range";
 pub const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
 pub const TXN: &str = "/etcdserverpb.KV/Txn";
 pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub const LOCK: &str = "/v3lockpb.Lock/Lock";
+pub const UNLOCK: &str = "/v3lockpb.Lock/Unlock";
+pub const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -49,6 +52,14 @@ pub async fn revoke(connection: &Connection, id: i64) -> Result<()> {
     let request = pb::LeaseRevokeRequest { id };
     let _: pb::LeaseRevokeResponse = connection.call(REVOKE, &request).await?;
     Ok(())
+}
+
+/// Acquires the lock `name` through the lock service, and returns the holder's key.
+pub async fn lock(connection: &Connection, name: &str, lease: i64) -> Result<Bytes> {
+    let name = name.to_owned().into();
+    let request = v3lockpb::LockRequest { name, lease };
+    let response: v3lockpb::LockResponse = connection.call(LOCK, &request).await?;
+    Ok(response.key)
 }
 
 /// Watches `key` from `start_revision`, or from now if that is 0. Returns once the watch is created.

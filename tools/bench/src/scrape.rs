@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
-const MIB: f64 = (1 << 20) as f64;
+pub const MIB: f64 = (1 << 20) as f64;
 
 /// Formats the memory and disk usage of each endpoint, with `-` for one that does not respond in time.
 pub async fn footprint(endpoints: &[String]) -> Result<String> {
@@ -25,7 +25,7 @@ pub async fn footprint(endpoints: &[String]) -> Result<String> {
 }
 
 /// Fetches `/metrics`.
-async fn metrics(endpoint: String) -> Result<String> {
+pub async fn metrics(endpoint: String) -> Result<String> {
     let address = match endpoint.split_once("://") {
         Some(("http", address)) => address,
         Some(_) => bail!("only http:// endpoints are supported"),
@@ -42,10 +42,15 @@ async fn metrics(endpoint: String) -> Result<String> {
     Ok(page.to_owned())
 }
 
+/// Returns the value of the metric `name`, which has no labels.
+pub fn value(page: &str, name: &str) -> Option<f64> {
+    let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
+    page.lines().find_map(value)
+}
+
 /// Formats the gauge `name` in MiB, or `-` if it is missing.
 fn mib(page: &str, name: &str) -> String {
-    let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok();
-    let bytes: Option<f64> = page.lines().find_map(value);
+    let bytes = value(page, name);
     bytes.map_or_else(|| " -".to_owned(), |bytes| format!(" {:.0}", bytes / MIB))
 }
 

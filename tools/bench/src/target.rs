@@ -39,14 +39,16 @@ pub fn batond(path: Option<&Path>) -> Result<Program> {
     })
 }
 
+/// Returns the server at `path`, or else the installed etcd.
+pub fn etcd(path: Option<&Path>) -> Result<Program> {
+    let program = path.map(Program::new).or_else(Program::installed_etcd);
+    program.context("etcd is not installed; give the second server with --b")
+}
+
 impl Targets {
     fn programs(&self) -> Result<[Program; 2]> {
         let a = batond(self.a.as_deref())?;
-        let b = match &self.b {
-            Some(path) => Program::new(path),
-            None => Program::installed_etcd()
-                .context("etcd is not installed; give the second server with --b")?,
-        };
+        let b = etcd(self.b.as_deref())?;
         Ok([a, b].map(|program| program.flag(NO_QUOTA)))
     }
 
@@ -105,7 +107,7 @@ fn name_of(program: &Program) -> String {
 }
 
 /// Returns e.g. `etcd 3.4.23` or `Baton 0.1.0 (8de1a7f)`. Only the commit distinguishes unreleased builds.
-fn version_of(program: &Program) -> Result<String> {
+pub fn version_of(program: &Program) -> Result<String> {
     let path = program.path();
     let output = Command::new(path)
         .arg("--version")

@@ -43,6 +43,14 @@ impl Usage {
     }
 }
 
+/// Returns the highest resident memory of a process since it started.
+pub fn peak_resident_bytes(pid: u32) -> Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kib = peak.context("the process exited")?.trim_end_matches("kB");
+    Ok(kib.trim().parse::<u64>()? << 10)
+}
+
 /// Returns CPU time with nanosecond rather than clock tick resolution. Excludes threads that have exited.
 pub fn precise_cpu_micros(pids: &[u32]) -> Result<f64> {
     let mut nanos = 0.0;

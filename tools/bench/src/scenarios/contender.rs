@@ -13,11 +13,9 @@ use pb::range_request::{SortOrder, SortTarget};
 use pb::response_op::Response;
 
 use crate::grpc::Connection;
-use crate::rpc::{self, DELETE, RANGE, TXN};
+use crate::rpc::{self, DELETE, LOCK, RANGE, TXN, UNLOCK};
 use crate::target::Target;
 
-const LOCK: &str = "/v3lockpb.Lock/Lock";
-const UNLOCK: &str = "/v3lockpb.Lock/Unlock";
 const CAMPAIGN: &str = "/v3electionpb.Election/Campaign";
 const RESIGN: &str = "/v3electionpb.Election/Resign";
 

@@ -1,0 +1,10 @@
+//! Pass/fail measurements of unattended operation. Each starts its own cluster of three members.
+
+mod bulk;
+mod holders;
+mod monitor;
+pub mod overload;
+mod servers;
+pub mod sessions;
+pub mod soak;
+mod verdict;
