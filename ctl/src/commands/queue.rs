@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use baton_recipes::{
-    DeadJob, Failed, Job, JobId, LossReason, NewJob, Queue as Jobs, QueueCounts, Session,
+    DeadJob, Failed, Job, JobId, LossReason, NewJob, Queue as Jobs, QueueCounts, QueueView, Session,
 };
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -146,7 +146,7 @@ impl Queue {
             Self::Revive(Revive { name, jobs }) => {
                 let count = with_queue(context, &name, async |queue| {
                     let all = match jobs.is_empty() {
-                        true => all_dead(&queue)
+                        true => all_dead(context, &name)
                             .await?
                             .into_iter()
                             .map(|job| job.id)
@@ -420,7 +420,11 @@ fn piped(payload: Bytes) -> Result<OwnedFd> {
     Ok(receiver.into_blocking_fd()?)
 }
 
-async fn all_dead(queue: &Jobs) -> std::result::Result<Vec<DeadJob>, baton_recipes::Error> {
+async fn all_dead(
+    context: &Context,
+    name: &str,
+) -> std::result::Result<Vec<DeadJob>, baton_recipes::Error> {
+    let queue = QueueView::new(&context.client, name)?;
     let mut all: Vec<DeadJob> = Vec::new();
     loop {
         let more = queue.dead_jobs(all.last().map(|job| &job.id), 100).await?;
@@ -432,7 +436,7 @@ async fn all_dead(queue: &Jobs) -> std::result::Result<Vec<DeadJob>, baton_recip
 }
 
 async fn dead(context: &Context, name: &str) -> Result<()> {
-    let dead = with_queue(context, name, async |queue| all_dead(&queue).await).await?;
+    let dead = all_dead(context, name).await?;
     let since = |job: &DeadJob| humantime::format_rfc3339_seconds(job.since).to_string();
     if context.output.is_json() {
         return json_line(|json| {
@@ -461,10 +465,8 @@ async fn dead(context: &Context, name: &str) -> Result<()> {
 }
 
 async fn list(context: &Context, name: &str) -> Result<()> {
-    let read = with_queue(context, name, async |queue| {
-        Ok((queue.inspect().await?, queue.counts().await?))
-    });
-    let (info, counts) = read.await?;
+    let queue = QueueView::new(&context.client, name)?;
+    let (info, counts) = (queue.inspect().await?, queue.counts().await?);
     if context.output.is_json() {
         return json_line(|json| {
             json.object(|json| {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize};
 use std::time::Duration;
 
+use baton_recipes_core::job_queue::Keys;
 use baton_recipes_core::job_queue::policy::{Backoff, DEFAULT_PRIORITY, Spread};
-use baton_recipes_core::job_queue::{Dir, Keys};
 
 use super::id::JobId;
+use super::view::{self, QueueView};
 use crate::dedup::Lanes;
-use crate::name::check_segment;
 use crate::session::Shared;
 use crate::{Error, Session, wall_clock};
 
@@ -75,12 +75,10 @@ impl Session {
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
-        let name = name.into();
-        check_segment("queue name", &name)?;
         Ok(Queue {
             inner: Arc::new(Inner {
                 session: self.clone(),
-                keys: Keys::new(&name).expect("the name was validated"),
+                keys: view::keys_of(&name.into())?,
                 lanes: Lanes::default(),
                 hints: ScanHints {
                     claims: AtomicUsize::new(0),
@@ -102,6 +100,13 @@ impl Queue {
     /// The queue's name.
     pub fn name(&self) -> &str {
         self.inner.keys.name()
+    }
+
+    pub(super) fn view(&self) -> QueueView {
+        QueueView {
+            client: self.inner.session.client().clone(),
+            keys: self.inner.keys.clone(),
+        }
     }
 
     /// Sets the maximum number of attempts, after which a job is [dead-lettered](Self::dead_jobs). By default there is no limit.
@@ -148,21 +153,12 @@ impl Inner {
         self.session.shared()
     }
 
-    /// Parses the key of a claim, or of an entry that is not delayed.
     pub(super) fn job_id(&self, key: &[u8]) -> Result<JobId, Error> {
-        let dirs = [Dir::Job, Dir::Item, Dir::Claim, Dir::Dead];
-        let id = dirs.into_iter().find_map(|dir| self.keys.id(dir, key));
-        id.and_then(JobId::parse)
-            .ok_or_else(|| self.foreign_key(key))
+        view::job_id(&self.keys, key)
     }
 
-    /// The error for a key that does not follow the layout.
     pub(super) fn foreign_key(&self, key: &[u8]) -> Error {
-        malformed(&format!(
-            "key {} is not a valid job of queue {}: delete it",
-            String::from_utf8_lossy(key),
-            self.keys.name()
-        ))
+        view::foreign_key(&self.keys, key)
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::handle::Queue;
 use super::id::JobId;
+use super::view::{QueueView, job_id};
 use crate::response::revision;
 use crate::{Error, SessionId, Token};
 
@@ -90,15 +91,7 @@ impl Queue {
     /// # Errors
     /// The read failed.
     pub async fn counts(&self) -> Result<QueueCounts, Error> {
-        let request = stats::request(&self.inner.keys, false);
-        let counts = stats::parse(&self.inner.session.client().txn(Txn { request }).await?);
-        Ok(QueueCounts {
-            free: counts.free,
-            taken: counts.taken,
-            delayed: counts.delayed,
-            behind: counts.behind,
-            dead: counts.dead,
-        })
+        self.view().counts().await
     }
 
     /// Returns the next available job without claiming it.
@@ -129,17 +122,43 @@ impl Queue {
     /// # Errors
     /// The read failed.
     pub async fn inspect(&self) -> Result<QueueInfo, Error> {
-        let keys = &self.inner.keys;
+        self.view().inspect().await
+    }
+}
+
+impl QueueView {
+    /// See [`Queue::counts`].
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn counts(&self) -> Result<QueueCounts, Error> {
+        let request = stats::request(&self.keys, false);
+        let counts = stats::parse(&self.client.txn(Txn { request }).await?);
+        Ok(QueueCounts {
+            free: counts.free,
+            taken: counts.taken,
+            delayed: counts.delayed,
+            behind: counts.behind,
+            dead: counts.dead,
+        })
+    }
+
+    /// See [`Queue::inspect`].
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn inspect(&self) -> Result<QueueInfo, Error> {
+        let keys = &self.keys;
         let mut request = stats::len_request(keys);
         request
             .success
             .extend([keys.all(Dir::Claim), keys.oldest(Dir::Line, "", 0)].map(range));
-        let response = self.inner.session.client().txn(Txn { request }).await?;
+        let response = self.client.txn(Txn { request }).await?;
         let mut claims = Vec::new();
         for claim in pairs(&response, stats::LEN_OPS) {
             if let Some(token) = Token::from_revision(claim.create_revision) {
                 claims.push(ClaimInfo {
-                    job: self.inner.job_id(&claim.key)?,
+                    job: job_id(keys, &claim.key)?,
                     session: SessionId::from_lease(claim.lease),
                     token,
                     label: String::from_utf8_lossy(&claim.value).into_owned(),

@@ -10,6 +10,7 @@ mod inspect;
 mod job;
 mod push;
 mod scan;
+mod view;
 
 pub use dead_letter::DeadJob;
 pub use handle::Queue;
@@ -17,3 +18,4 @@ pub use id::JobId;
 pub use inspect::{ClaimInfo, QueueCounts, QueueInfo, Waiting};
 pub use job::{Failed, Job};
 pub use push::{NewJob, Pushed};
+pub use view::QueueView;

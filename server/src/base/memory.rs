@@ -20,6 +20,15 @@ pub fn share(divisor: u64, preferred: u64) -> u64 {
     limit_bytes().map_or(preferred, |limit| preferred.min(limit / divisor))
 }
 
+/// Scales down the size of a buffer in proportion if the limit is below 1 GiB.
+pub fn scaled(bytes: u64) -> u64 {
+    const AMPLE_MIB: u64 = 1024;
+    match limit_bytes().map(|limit| limit >> 20) {
+        Some(mib) if mib < AMPLE_MIB => bytes / AMPLE_MIB * mib.max(64),
+        _ => bytes,
+    }
+}
+
 fn detect(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let text = |path: &str| read(Path::new(path)).unwrap_or_default();
     let files = limit_files(&text("/proc/self/cgroup"), &text("/proc/self/mountinfo"));

@@ -13,6 +13,8 @@ const PAUSE_DEFAULT: Duration = Duration::from_millis(10);
 pub struct Compaction {
     /// The automatic compaction policy.
     pub auto: AutoCompaction,
+    /// Whether a retention of 0 was set explicitly, which also disables compaction under pressure.
+    pub keeps_all_history: bool,
     /// Maximum number of keys visited or revisions removed per batch.
     pub batch: usize,
     /// Pause between batches.
@@ -22,7 +24,7 @@ pub struct Compaction {
 /// Retention policy for automatic compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// No automatic compaction.
+    /// No scheduled compaction.
     Off,
     /// Compacts history older than this duration.
     Periodic(Duration),
@@ -33,11 +35,12 @@ pub enum AutoCompaction {
 impl Compaction {
     pub(super) fn resolve(settings: &Settings) -> Result<Self, String> {
         let pause = settings.duration("compaction-sleep-interval");
+        let retention = settings.text("auto-compaction-retention");
+        let auto = auto_compaction(settings.text("auto-compaction-mode"), retention)?;
+        let is_explicit = settings.is_given("auto-compaction-retention") && !retention.is_empty();
         Ok(Self {
-            auto: auto_compaction(
-                settings.text("auto-compaction-mode"),
-                settings.text("auto-compaction-retention"),
-            )?,
+            auto,
+            keeps_all_history: is_explicit && auto == AutoCompaction::Off,
             batch: match settings.within("compaction-batch-limit")? {
                 0 => BATCH_DEFAULT,
                 batch => batch,

@@ -1,16 +1,16 @@
 //! Admission control: rejects writes before they are proposed if the store is over quota or applying lags too far behind.
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest};
+use baton_recipes_core::priority::Priority;
 
 use super::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 
-/// Maximum number of committed but unapplied entries before writes are rejected.
-const BACKLOG_MAX: u64 = 5000;
 /// Assumed storage overhead of a key-value pair.
 const PAIR_OVERHEAD_BYTES: u64 = 256;
 /// Assumed storage cost of a lease.
@@ -53,24 +53,28 @@ impl Admission {
         self.quota_bytes.is_some_and(|quota| used > quota / 4 * 3)
     }
 
-    /// Checks the apply backlog.
+    /// Checks the apply backlog for an acquisition.
     ///
     /// # Errors
     /// Too many committed entries are waiting to be applied.
     pub fn backlog(&self) -> Result<(), ProposeError> {
-        let status = self.core.raft_status();
-        if status.committed.saturating_sub(status.applied) > BACKLOG_MAX {
-            return Err(ProposeError::TooManyRequests);
-        }
-        Ok(())
+        self.core.check_backlog(Priority::Acquire)
     }
 
-    /// Checks that `cost` more bytes fit in the quota. If not, raises the `NOSPACE` alarm, which makes every member reject writes
-    /// until an operator disarms it.
+    /// Like [`space_for`](Self::space_for), for a write that may be entitled to the reserve.
+    ///
+    /// # Errors
+    /// The store is full, and the alarm could not be raised.
+    pub async fn space(&self, cost: u64) -> Result<(), NoSpace> {
+        self.space_for(cost, Priority::Acquire).await
+    }
+
+    /// Checks that `cost` more bytes fit in the quota. If not, raises the `NOSPACE` alarm, under which the state machine refuses
+    /// writes unless they use the [reserve](super::reserve). A bulk write is then refused without being proposed.
     ///
     /// # Errors
     /// The store is full.
-    pub async fn space(&self, cost: u64) -> Result<(), NoSpace> {
+    pub async fn space_for(&self, cost: u64, priority: Priority) -> Result<(), NoSpace> {
         let Some(quota) = self.quota_bytes.filter(|_| cost > 0) else {
             return Ok(());
         };
@@ -92,12 +96,18 @@ impl Admission {
                 member_id,
                 alarm: AlarmType::Nospace.into(),
             };
+            let shared = &self.core.shared;
+            shared.has_raised_nospace.store(true, Ordering::Relaxed);
             // Boxed, so that requests that are admitted don't reserve space for it.
             if let Err(error) = Box::pin(self.core.propose(INTERNAL_CALLER, alarm)).await {
                 tracing::warn!(%error, "failed to raise the NOSPACE alarm");
+                return Err(NoSpace);
             }
         }
-        Err(NoSpace)
+        match priority {
+            Priority::Bulk => Err(NoSpace),
+            _ => Ok(()),
+        }
     }
 }
 

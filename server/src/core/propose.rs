@@ -196,6 +196,9 @@ impl Core {
                         let refreshed = self.refresh_auth_revision(&command);
                         command = refreshed.ok_or(ApplyError::AuthRevisionOld)?;
                     }
+                    Outcome::Applied(Err(ApplyError::NoSpace)) => {
+                        command = self.with_reserve(&command).ok_or(ApplyError::NoSpace)?;
+                    }
                     Outcome::Applied(result) => return Ok(result?),
                     Outcome::NotProposed => Box::pin(pause.wait(self)).await?,
                     Outcome::Unknown if *shared.stopping.borrow() => {
@@ -216,6 +219,7 @@ impl Core {
             level: feature_level::needed_by(&op),
             caller: caller.cloned(),
             time: self.history_timestamp(&op),
+            uses_reserve: false,
             op: Some(op),
         };
         self.set_feature_level(&mut command)?;

@@ -13,6 +13,8 @@ pub(crate) struct Alarms {
     raised: BTreeSet<(u64, AlarmType)>,
     /// Members that have diverged. The other members agree with each other and keep serving.
     differing: BTreeSet<u64>,
+    /// Whether the command that is being applied is exempt from NOSPACE. False between commands.
+    pub uses_reserve: bool,
 }
 
 impl Alarms {
@@ -76,7 +78,7 @@ impl Alarms {
     /// Fails while an alarm blocks writes that grow the store.
     pub fn admit_growth(&self) -> Result<(), ApplyError> {
         self.admit()?;
-        if self.any(AlarmType::Nospace) {
+        if self.any(AlarmType::Nospace) && !self.uses_reserve {
             Err(ApplyError::NoSpace)
         } else {
             Ok(())

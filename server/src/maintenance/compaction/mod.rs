@@ -2,7 +2,7 @@
 //!
 //! | Step | Where | What happens |
 //! |---|---|---|
-//! | Request | A client, or [`auto`] on the leader | Proposes a compaction through Raft |
+//! | Request | A client, [`auto`] on the leader, or [`pressure`] on any member | Proposes a compaction through Raft |
 //! | Apply | The state machine | Refuses reads below the compact revision from now on. Nothing is removed yet |
 //! | Rewrite | [`rewrite`] | If few rows survive, copies them into a new state store |
 //! | Remove | [`Compactor`] | Trims the index in small batches, and deletes the rows unless the store was rewritten |
@@ -12,9 +12,10 @@
 
 pub(crate) mod auto;
 pub(crate) mod defrag;
+pub(crate) mod pressure;
 pub(crate) mod rewrite;
 
-use crate::config::AutoCompaction;
+use crate::config::Compaction;
 use crate::core::Core;
 use crate::core::admission::Admission;
 use crate::storage::compactor::Compactor;
@@ -24,7 +25,7 @@ pub(super) async fn run(
     core: &Core,
     compactor: &Compactor,
     admission: &Admission,
-    mode: AutoCompaction,
+    settings: Compaction,
 ) {
     tokio::join!(
         compactor.run(
@@ -35,6 +36,7 @@ pub(super) async fn run(
             |revision| rewrite::rewrite_store(core, compactor, admission, revision),
         ),
         defrag::run(core, compactor),
-        auto::run(mode, core.clone()),
+        auto::run(settings.auto, core.clone()),
+        pressure::run(core, compactor, settings),
     );
 }

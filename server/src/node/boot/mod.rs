@@ -337,6 +337,7 @@ pub fn options(
             request_timeout: BASE_REQUEST_TIMEOUT + 2 * config.election_timeout,
             election_timeout: config.election_timeout,
             request_bytes_max: config.max_request_bytes,
+            quota_bytes: config.quota_backend_bytes,
             member_rules: config.member_rules,
         },
         name: config.name.clone(),

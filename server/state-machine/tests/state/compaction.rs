@@ -1,6 +1,8 @@
 //! Tests of compaction: which revisions stay readable and which rows are removed.
 
-use baton_state_machine::{ApplyError, CompactCursor, Effect, EventKind, KeyRange, Table};
+use baton_state_machine::{
+    ApplyError, CompactCursor, Effect, EventKind, HistorySize, HistorySurvey, KeyRange, Table,
+};
 
 use crate::world::{World, bytes, compact, delete, everything, put};
 
@@ -130,4 +132,41 @@ fn a_compaction_step_respects_its_batch_size() {
         steps.push(world.state.compact_step(&mut cursor, 2, i64::MAX).len());
     }
     assert_eq!(steps, [2, 1]);
+}
+
+#[test]
+fn a_survey_finds_the_lowest_revision_that_frees_enough_and_predicts_the_effect() {
+    let history = || {
+        let mut world = World::new();
+        for number in 0..30 {
+            let key = (number % 4).to_string();
+            world.apply(put(&key, &"v".repeat(number * 7 % 50)));
+            if number % 3 == 0 {
+                world.apply(delete(&key));
+            }
+        }
+        world
+    };
+    let freed_at = |revision| {
+        let mut world = history();
+        let (bytes, memory) = (world.state.size_bytes(), world.state.history_memory());
+        world.apply(compact(revision));
+        world.compact_physically();
+        (
+            bytes - world.state.size_bytes(),
+            memory - world.state.history_memory(),
+        )
+    };
+    let state = history().state;
+    let mut survey = HistorySurvey::new(0, state.revision());
+    while !survey.step(&state, 1) {}
+    assert_eq!(survey.total().memory, state.history_memory());
+    for bytes in [1, 300, 900] {
+        let point = survey.point_for(HistorySize { bytes, memory: 0 });
+        assert_eq!(
+            freed_at(point.revision),
+            (point.freed.bytes, point.freed.memory)
+        );
+        assert!((freed_at(point.revision - 1).0 + 1..=point.freed.bytes).contains(&bytes));
+    }
 }

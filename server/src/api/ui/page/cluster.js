@@ -13,7 +13,7 @@ const STATUS_TIMEOUT = 2500
 const BEHIND = 5000
 
 const ALARMS = {
-    NOSPACE: "The store is full, so writes are refused. Compact and defragment, or raise the quota; then disarm the alarm.",
+    NOSPACE: "The store is full, so puts and pushes are refused. Delete keys, compact, or raise the quota; the alarm then clears itself.",
     CORRUPT: "The data of a member differs from that of the others, so writes are refused.",
 }
 

@@ -1,0 +1,71 @@
+//! The storage reserve: bounded room above the quota, in which coordination continues while bulk writes are refused.
+//!
+//! Under the `NOSPACE` alarm the state machine refuses every write that adds data. If the refused write is urgent and the reserve
+//! has room, its proposer submits it again with `uses_reserve`. The proposer has to decide, because the size of the store differs
+//! between members. Writes therefore pay nothing for the reserve until the alarm is raised.
+
+use baton_proto::etcdserverpb::AlarmType;
+use baton_proto::log::Command;
+use baton_proto::log::command::Op;
+use baton_recipes_core::priority::Priority;
+use baton_state_machine::State;
+use bytes::Bytes;
+use metrics::counter;
+use prost::Message;
+
+use super::Core;
+use crate::base::feature_level::{self, WITH_QUOTAS};
+
+/// Minimum size of the reserve, unless that exceeds half of the quota. It holds a few seconds of history from busy workers.
+const RESERVE_BYTES_MIN: u64 = 16 << 20;
+
+/// Returns the size of the store from which writes of this priority are refused. Acquisitions stop before releases do, so a worker
+/// can finish the jobs that it has claimed.
+fn limit(quota: u64, priority: Priority) -> u64 {
+    let reserve = (quota / 10).max(RESERVE_BYTES_MIN.min(quota / 2));
+    quota.saturating_add(match priority {
+        Priority::Renewal | Priority::Release => reserve,
+        Priority::Acquire => reserve / 4 * 3,
+        Priority::Bulk => 0,
+    })
+}
+
+impl Core {
+    /// Returns the members whose `NOSPACE` alarm may stem from their quota, and whether an alarm names no past or present member.
+    /// Only an operator raises such an alarm.
+    pub(crate) fn nospace_alarms(&self, state: &State) -> (Vec<u64>, bool) {
+        let is_member = |id: &u64| {
+            state.members().contains_key(id) || self.shared.membership.lock().removed.contains(id)
+        };
+        let alarms = state.alarms().iter();
+        let named = alarms.filter_map(|(id, alarm)| (*alarm == AlarmType::Nospace).then_some(*id));
+        let (members, others): (Vec<_>, Vec<_>) = named.partition(is_member);
+        (members, !others.is_empty())
+    }
+
+    /// Lets a command that was refused for lack of space use the reserve. Returns `None` if the refusal stands.
+    pub(super) fn with_reserve(&self, command: &Bytes) -> Option<Bytes> {
+        let mut command = Command::decode(command.clone()).ok()?;
+        let priority = match command.op.as_ref()? {
+            Op::Put(put) => Priority::of_put(put),
+            Op::Txn(txn) => Priority::of_txn(txn),
+            Op::LeaseGrant(_) | Op::GrantLease(_) => Priority::Acquire,
+            _ => Priority::Bulk,
+        };
+        if priority == Priority::Bulk || command.uses_reserve {
+            return None;
+        }
+        let state = self.state().read();
+        let (_, is_raised_by_operator) = self.nospace_alarms(&state);
+        let quota = self.identity().quota_bytes;
+        let is_used_up = quota.is_some_and(|quota| state.size_bytes() >= limit(quota, priority));
+        if is_raised_by_operator || is_used_up || feature_level::of_cluster(&state) < WITH_QUOTAS {
+            return None;
+        }
+        drop(state);
+        counter!("baton_storage_reserve_writes_total").increment(1);
+        command.uses_reserve = true;
+        command.level = command.level.max(WITH_QUOTAS);
+        Some(command.encode_to_vec().into())
+    }
+}
