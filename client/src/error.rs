@@ -106,6 +106,17 @@ impl Refusal {
         self.message == "etcdserver: mvcc: database space exceeded"
     }
 
+    /// Returns `true` if the write would have exceeded a [quota](crate::Quota) on a prefix or a queue. A retry fails too, until
+    /// keys are deleted or the quota is raised.
+    pub fn is_quota_exceeded(&self) -> bool {
+        self.message.starts_with("baton: quota exceeded")
+    }
+
+    /// Returns `true` if the user has exceeded its [request rate](crate::Quota::rate). A later retry may succeed.
+    pub fn is_rate_limited(&self) -> bool {
+        self.message.starts_with("baton: rate limit exceeded")
+    }
+
     /// Returns `true` if the user lacks permission for the request.
     pub fn is_permission_denied(&self) -> bool {
         self.code == Code::PermissionDenied || self.message == "etcdserver: permission denied"

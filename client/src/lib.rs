@@ -101,7 +101,9 @@ mod notification;
 mod options;
 mod parts;
 mod preface;
+mod quotas;
 mod renewals;
+mod resume_point;
 mod retry;
 #[doc(hidden)]
 pub mod simulation;
@@ -127,7 +129,9 @@ pub use lock::Observer;
 pub use notification::{Notification, WatchError};
 pub use options::{Credentials, Options};
 pub use parts::Parts;
+pub use quotas::{Quota, QuotaSubject};
 pub use renewals::Renewal;
+pub use resume_point::{RangeSample, ResumePoint};
 #[cfg(feature = "srv")]
 pub use srv::Domain;
 pub use tls::{Identity, Tls};

@@ -11,13 +11,14 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::commands::{
     alarm, auth, barrier, check, completion, counter, elect, endpoint, follow, group, guard,
-    history, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, rate, run,
-    semaphore, service, snapshot, txn, version, watch, why,
+    history, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, quota, rate,
+    run, semaphore, service, snapshot, txn, version, watch, why,
 };
 use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::help;
+use crate::outage;
 use crate::output::{self, print_stderr};
 
 /// Command-line client for Baton: locks, leader election, job queues and every etcdctl command.
@@ -86,6 +87,8 @@ enum Command {
     Endpoint(endpoint::Endpoint),
     #[command(subcommand)]
     Alarm(alarm::Alarm),
+    #[command(subcommand)]
+    Quota(quota::Quota),
     Defrag(maintenance::Defrag),
     MoveLeader(maintenance::MoveLeader),
     #[command(subcommand)]
@@ -107,6 +110,29 @@ enum Command {
     /// List all global flags
     Options,
     Version(version::Version),
+}
+
+impl Command {
+    /// Whether the command can outlast an outage, which [`outage::monitor`] then reports. `watch` and `lease keep-alive` manage
+    /// their own streams and report for themselves.
+    fn is_long_running(&self) -> bool {
+        matches!(
+            self,
+            Self::Follow(_)
+                | Self::Lock(_)
+                | Self::Semaphore(_)
+                | Self::Elect(_)
+                | Self::Run(_)
+                | Self::Once(_)
+                | Self::Rate(_)
+                | Self::Queue(_)
+                | Self::Barrier(_)
+                | Self::Latch(_)
+                | Self::Service(_)
+                | Self::Group(_)
+                | Self::MakeMirror(_)
+        )
+    }
 }
 
 /// Runs the command of this process.
@@ -133,6 +159,9 @@ pub async fn run() -> Result<()> {
         output: flags.output()?,
         flags,
     };
+    if command.is_long_running() {
+        outage::monitor(&context.client);
+    }
     match command {
         Command::Put(put) => put.run(&context).await,
         Command::Get(get) => get.run(&context).await,
@@ -154,6 +183,7 @@ pub async fn run() -> Result<()> {
         Command::Latch(latch) => latch.run(&context).await,
         Command::Counter(counter) => counter.run(&context).await,
         Command::Guard(guard) => guard.run(&context).await,
+        Command::Quota(quota) => quota.run(&context).await,
         Command::History(history) => history.run(&context).await,
         Command::Service(service) => service.run(&context).await,
         Command::Group(group) => group.run(&context).await,

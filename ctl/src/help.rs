@@ -24,6 +24,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "endpoint",
             "snapshot",
             "alarm",
+            "quota",
             "compaction",
             "defrag",
             "move-leader",

@@ -135,6 +135,12 @@ async fn surviving_writes(member: &Member) -> (HoldResponse, Streaming<HoldRespo
         lock: LOCK.to_owned(),
     };
     api(member).add_guard(guard).await.expect("a guard");
+    let quota = baton_proto::v1::SetQuotaRequest {
+        prefix: "cache/".to_owned(),
+        max_keys: Some(1),
+        ..Default::default()
+    };
+    api(member).set_quota(quota).await.expect("a quota");
     let (id, ttl) = (PLAIN_LEASE, 600);
     let mut leases = member.client().lease();
     let granted = leases.lease_grant(LeaseGrantRequest { id, ttl }).await;
@@ -159,6 +165,9 @@ async fn lost_writes(member: &Member, released_token: i64) -> Issued {
 async fn assert_nothing_repeats(member: &Member, issued: &Issued) {
     let refused = Code::FailedPrecondition;
     assert_eq!(guarded_write(member, issued.released_token).await, refused);
+    let second = Put::new("cache/second", "").request;
+    let over_quota = member.client().kv().put(second).await.expect_err("a quota");
+    assert_eq!(over_quota.code(), Code::ResourceExhausted);
     let mut client = member.client().lease();
     let leases = client.lease_leases(LeaseLeasesRequest {}).await;
     let leases = leases.expect("leases").into_inner().leases;

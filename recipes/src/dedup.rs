@@ -6,7 +6,7 @@
 
 use baton_client::pb::compare::CompareResult;
 use baton_client::simulation::chance;
-use baton_client::{Compare, Error as ClientError, Get, Outcome, Put, Txn, pb};
+use baton_client::{Compare, Error as ClientError, Get, Outcome, Put, Refusal, Txn, pb};
 use baton_recipes_core::txn::response::{nested, pairs};
 use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
@@ -124,6 +124,8 @@ impl Lane {
         let mut backoff = Backoff::new();
         // The error of an earlier attempt whose outcome is unknown.
         let mut unknown = None;
+        // The rejection to return if the earlier attempt turns out not to have committed.
+        let mut over_quota = None;
         let response = loop {
             if let Some(reason) = lost.now() {
                 return Err(unknown_or(unknown, Error::Lost(reason)));
@@ -144,8 +146,16 @@ impl Lane {
                     tracing::debug!(session = %session.id, "retrying transaction: {error}");
                 }
                 // The rejection of this attempt does not reveal the outcome of the earlier one.
-                Err(_) if must_be_known && unknown.is_some() => {
-                    let again = || session.client.txn(txn.clone());
+                Err(error) if must_be_known && unknown.is_some() => {
+                    let mut settle = txn.clone();
+                    // A quota or the store can stay full indefinitely. The failure branch only writes the lane's key, which Baton
+                    // still accepts, and so fences the earlier attempt.
+                    let is_full = |it: &Refusal| it.is_quota_exceeded() || it.is_no_space();
+                    if error.refusal().is_some_and(is_full) {
+                        settle = settle.when(Compare::version(&self.key, CompareResult::Less, 0));
+                        over_quota = Some(Error::Client(error));
+                    }
+                    let again = || session.client.txn(settle.clone());
                     match session.until_settled(again).await {
                         Ok(response) => break response,
                         Err(error) => return Err(unknown_or(unknown, error)),
@@ -179,7 +189,7 @@ impl Lane {
         };
         if counted.succeeded {
             self.used += 1;
-            return Ok((TxnOutcome::NotDone(response), None));
+            return over_quota.map_or(Ok((TxnOutcome::NotDone(response), None)), Err);
         }
         let ran = pairs(counted, 0).first();
         let Some(ran) = ran.filter(|ran| ran.version == self.used + 1) else {
@@ -188,12 +198,10 @@ impl Lane {
             return Err(unknown_or(unknown, Error::Lost(LossReason::Revoked)));
         };
         self.used += 1;
-        let outcome = if ran.value == DONE {
-            TxnOutcome::Done(ran.mod_revision)
-        } else {
-            TxnOutcome::NotDone(response)
-        };
-        Ok((outcome, None))
+        if ran.value == DONE {
+            return Ok((TxnOutcome::Done(ran.mod_revision), None));
+        }
+        over_quota.map_or(Ok((TxnOutcome::NotDone(response), None)), Err)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use baton_proto::log::{StoredAnswer, StoredLease};
+use baton_proto::log::{SetQuota, StoredAnswer, StoredLease};
 use bytes::Bytes;
 use prost::Message;
 
@@ -19,6 +19,8 @@ pub struct Extensions {
     pub holds_kept: u32,
     /// Encoded responses to requests that carried a request ID, oldest first.
     pub responses: Vec<Bytes>,
+    /// Quotas, each with a distinct subject.
+    pub quotas: Vec<SetQuota>,
 }
 
 impl Extensions {
@@ -58,6 +60,18 @@ impl Extensions {
                 return Err(responses.damaged(&key, "is not a response with a unique request ID"));
             }
             extensions.responses.push(value);
+        }
+        let mut quotas = database.rows(bucket::QUOTAS)?;
+        let mut subjects = BTreeSet::new();
+        while let Some(row) = quotas.next() {
+            let (key, value) = row?;
+            let quota = SetQuota::decode(value).ok().filter(|quota| {
+                let subject = quota.subject.clone().unwrap_or_default();
+                subject.prefix.is_empty() != subject.user.is_empty()
+                    && subjects.insert((subject.prefix, subject.user))
+            });
+            let invalid = || quotas.damaged(&key, "is not a quota with a unique subject");
+            extensions.quotas.push(quota.ok_or_else(invalid)?);
         }
         Ok(extensions)
     }

@@ -42,6 +42,8 @@ pub mod bucket {
     pub const USERS: &str = "authUsers";
     /// Write guards: lock names by key prefix. etcd ignores this bucket.
     pub const GUARDS: &str = "batonGuards";
+    /// Quotas by sequence number. etcd ignores this bucket.
+    pub const QUOTAS: &str = "batonQuotas";
     /// Responses to requests that carried a request ID, oldest first. etcd ignores this bucket.
     pub const RESPONSES: &str = "batonResponses";
     /// Cluster-wide settings by name. etcd ignores this bucket.

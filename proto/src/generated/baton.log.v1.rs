@@ -19,9 +19,12 @@ pub struct Command {
     /// Time of the request, as Unix time in milliseconds. Set if the hold history is enabled. Since level 7.
     #[prost(fixed64, tag = "40")]
     pub time: u64,
+    /// Exempts the command from the NOSPACE alarm, because it may use the storage reserve. Since level 11.
+    #[prost(bool, tag = "41")]
+    pub uses_reserve: bool,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -110,6 +113,11 @@ pub mod command {
         BumpRevision(super::BumpRevision),
         #[prost(message, tag = "36")]
         Invalidate(super::Invalidate),
+        /// This and `remove_quota` exist since level 11.
+        #[prost(message, tag = "37")]
+        SetQuota(super::SetQuota),
+        #[prost(message, tag = "38")]
+        RemoveQuota(super::RemoveQuota),
     }
 }
 /// The client on whose behalf a command is proposed.
@@ -216,6 +224,41 @@ pub struct AddGuard {
 pub struct RemoveGuard {
     #[prost(bytes = "bytes", tag = "1")]
     pub prefix: ::prost::bytes::Bytes,
+}
+/// Creates a quota, or replaces its limits.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuota {
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<QuotaSubject>,
+    #[prost(message, optional, tag = "2")]
+    pub limits: ::core::option::Option<QuotaLimits>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveQuota {
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<QuotaSubject>,
+}
+/// Identifies a quota. Exactly one field is set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaSubject {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+}
+/// The limits of a quota, also in the state store.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaLimits {
+    /// This and `max_keys` apply to a prefix. Absent for no limit.
+    #[prost(uint64, optional, tag = "1")]
+    pub max_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub max_keys: ::core::option::Option<u64>,
+    /// Requests per second. This and `burst` apply to a user.
+    #[prost(uint32, tag = "3")]
+    pub rate: u32,
+    #[prost(uint32, tag = "4")]
+    pub burst: u32,
 }
 /// The attributes that a member publishes when it starts serving.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

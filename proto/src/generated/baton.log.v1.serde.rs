@@ -763,6 +763,9 @@ impl serde::Serialize for Command {
         if self.time != 0 {
             len += 1;
         }
+        if self.uses_reserve {
+            len += 1;
+        }
         if self.op.is_some() {
             len += 1;
         }
@@ -787,6 +790,9 @@ impl serde::Serialize for Command {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("time", ToString::to_string(&self.time).as_str())?;
+        }
+        if self.uses_reserve {
+            struct_ser.serialize_field("usesReserve", &self.uses_reserve)?;
         }
         if let Some(v) = self.op.as_ref() {
             match v {
@@ -886,6 +892,12 @@ impl serde::Serialize for Command {
                 command::Op::Invalidate(v) => {
                     struct_ser.serialize_field("invalidate", v)?;
                 }
+                command::Op::SetQuota(v) => {
+                    struct_ser.serialize_field("setQuota", v)?;
+                }
+                command::Op::RemoveQuota(v) => {
+                    struct_ser.serialize_field("removeQuota", v)?;
+                }
             }
         }
         struct_ser.end()
@@ -904,6 +916,8 @@ impl<'de> serde::Deserialize<'de> for Command {
             "level",
             "caller",
             "time",
+            "uses_reserve",
+            "usesReserve",
             "put",
             "delete_range",
             "deleteRange",
@@ -961,6 +975,10 @@ impl<'de> serde::Deserialize<'de> for Command {
             "bump_revision",
             "bumpRevision",
             "invalidate",
+            "set_quota",
+            "setQuota",
+            "remove_quota",
+            "removeQuota",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -970,6 +988,7 @@ impl<'de> serde::Deserialize<'de> for Command {
             Level,
             Caller,
             Time,
+            UsesReserve,
             Put,
             DeleteRange,
             Txn,
@@ -1002,6 +1021,8 @@ impl<'de> serde::Deserialize<'de> for Command {
             EndLeases,
             BumpRevision,
             Invalidate,
+            SetQuota,
+            RemoveQuota,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -1028,6 +1049,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "level" => Ok(GeneratedField::Level),
                             "caller" => Ok(GeneratedField::Caller),
                             "time" => Ok(GeneratedField::Time),
+                            "usesReserve" | "uses_reserve" => Ok(GeneratedField::UsesReserve),
                             "put" => Ok(GeneratedField::Put),
                             "deleteRange" | "delete_range" => Ok(GeneratedField::DeleteRange),
                             "txn" => Ok(GeneratedField::Txn),
@@ -1060,6 +1082,8 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "endLeases" | "end_leases" => Ok(GeneratedField::EndLeases),
                             "bumpRevision" | "bump_revision" => Ok(GeneratedField::BumpRevision),
                             "invalidate" => Ok(GeneratedField::Invalidate),
+                            "setQuota" | "set_quota" => Ok(GeneratedField::SetQuota),
+                            "removeQuota" | "remove_quota" => Ok(GeneratedField::RemoveQuota),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -1084,6 +1108,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                 let mut level__ = None;
                 let mut caller__ = None;
                 let mut time__ = None;
+                let mut uses_reserve__ = None;
                 let mut op__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -1124,6 +1149,12 @@ impl<'de> serde::Deserialize<'de> for Command {
                             time__ = 
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
+                        }
+                        GeneratedField::UsesReserve => {
+                            if uses_reserve__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("usesReserve"));
+                            }
+                            uses_reserve__ = Some(map_.next_value()?);
                         }
                         GeneratedField::Put => {
                             if op__.is_some() {
@@ -1349,6 +1380,20 @@ impl<'de> serde::Deserialize<'de> for Command {
                             op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::Invalidate)
 ;
                         }
+                        GeneratedField::SetQuota => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("setQuota"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::SetQuota)
+;
+                        }
+                        GeneratedField::RemoveQuota => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("removeQuota"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::RemoveQuota)
+;
+                        }
                     }
                 }
                 Ok(Command {
@@ -1357,6 +1402,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                     level: level__.unwrap_or_default(),
                     caller: caller__,
                     time: time__.unwrap_or_default(),
+                    uses_reserve: uses_reserve__.unwrap_or_default(),
                     op: op__,
                 })
             }
@@ -3056,6 +3102,274 @@ impl<'de> serde::Deserialize<'de> for Publish {
         deserializer.deserialize_struct("baton.log.v1.Publish", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for QuotaLimits {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.max_bytes.is_some() {
+            len += 1;
+        }
+        if self.max_keys.is_some() {
+            len += 1;
+        }
+        if self.rate != 0 {
+            len += 1;
+        }
+        if self.burst != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.QuotaLimits", len)?;
+        if let Some(v) = self.max_bytes.as_ref() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("maxBytes", ToString::to_string(&v).as_str())?;
+        }
+        if let Some(v) = self.max_keys.as_ref() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("maxKeys", ToString::to_string(&v).as_str())?;
+        }
+        if self.rate != 0 {
+            struct_ser.serialize_field("rate", &self.rate)?;
+        }
+        if self.burst != 0 {
+            struct_ser.serialize_field("burst", &self.burst)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for QuotaLimits {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "max_bytes",
+            "maxBytes",
+            "max_keys",
+            "maxKeys",
+            "rate",
+            "burst",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            MaxBytes,
+            MaxKeys,
+            Rate,
+            Burst,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "maxBytes" | "max_bytes" => Ok(GeneratedField::MaxBytes),
+                            "maxKeys" | "max_keys" => Ok(GeneratedField::MaxKeys),
+                            "rate" => Ok(GeneratedField::Rate),
+                            "burst" => Ok(GeneratedField::Burst),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = QuotaLimits;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.QuotaLimits")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<QuotaLimits, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut max_bytes__ = None;
+                let mut max_keys__ = None;
+                let mut rate__ = None;
+                let mut burst__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::MaxBytes => {
+                            if max_bytes__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("maxBytes"));
+                            }
+                            max_bytes__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::MaxKeys => {
+                            if max_keys__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("maxKeys"));
+                            }
+                            max_keys__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::Rate => {
+                            if rate__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("rate"));
+                            }
+                            rate__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Burst => {
+                            if burst__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("burst"));
+                            }
+                            burst__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(QuotaLimits {
+                    max_bytes: max_bytes__,
+                    max_keys: max_keys__,
+                    rate: rate__.unwrap_or_default(),
+                    burst: burst__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.QuotaLimits", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for QuotaSubject {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.prefix.is_empty() {
+            len += 1;
+        }
+        if !self.user.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.QuotaSubject", len)?;
+        if !self.prefix.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("prefix", pbjson::private::base64::encode(&self.prefix).as_str())?;
+        }
+        if !self.user.is_empty() {
+            struct_ser.serialize_field("user", &self.user)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for QuotaSubject {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "prefix",
+            "user",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Prefix,
+            User,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "prefix" => Ok(GeneratedField::Prefix),
+                            "user" => Ok(GeneratedField::User),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = QuotaSubject;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.QuotaSubject")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<QuotaSubject, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut prefix__ = None;
+                let mut user__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Prefix => {
+                            if prefix__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("prefix"));
+                            }
+                            prefix__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::User => {
+                            if user__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("user"));
+                            }
+                            user__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(QuotaSubject {
+                    prefix: prefix__.unwrap_or_default(),
+                    user: user__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.QuotaSubject", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for RemoveGuard {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -3149,6 +3463,205 @@ impl<'de> serde::Deserialize<'de> for RemoveGuard {
             }
         }
         deserializer.deserialize_struct("baton.log.v1.RemoveGuard", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for RemoveQuota {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.subject.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.RemoveQuota", len)?;
+        if let Some(v) = self.subject.as_ref() {
+            struct_ser.serialize_field("subject", v)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for RemoveQuota {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "subject",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Subject,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "subject" => Ok(GeneratedField::Subject),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = RemoveQuota;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.RemoveQuota")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<RemoveQuota, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut subject__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Subject => {
+                            if subject__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("subject"));
+                            }
+                            subject__ = map_.next_value()?;
+                        }
+                    }
+                }
+                Ok(RemoveQuota {
+                    subject: subject__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.RemoveQuota", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SetQuota {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.subject.is_some() {
+            len += 1;
+        }
+        if self.limits.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.SetQuota", len)?;
+        if let Some(v) = self.subject.as_ref() {
+            struct_ser.serialize_field("subject", v)?;
+        }
+        if let Some(v) = self.limits.as_ref() {
+            struct_ser.serialize_field("limits", v)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SetQuota {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "subject",
+            "limits",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Subject,
+            Limits,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "subject" => Ok(GeneratedField::Subject),
+                            "limits" => Ok(GeneratedField::Limits),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SetQuota;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.SetQuota")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SetQuota, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut subject__ = None;
+                let mut limits__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Subject => {
+                            if subject__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("subject"));
+                            }
+                            subject__ = map_.next_value()?;
+                        }
+                        GeneratedField::Limits => {
+                            if limits__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("limits"));
+                            }
+                            limits__ = map_.next_value()?;
+                        }
+                    }
+                }
+                Ok(SetQuota {
+                    subject: subject__,
+                    limits: limits__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.SetQuota", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for StoredAnswer {

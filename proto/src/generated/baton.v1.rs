@@ -110,6 +110,11 @@ pub struct HoldResponse {
     /// resulting deadline is safe even if the response was delayed.
     #[prost(uint64, tag = "8")]
     pub safe_until_ms: u64,
+    /// Whether the registered instance is draining, for example after `batonctl service drain`. A change is sent immediately. The
+    /// drain carries over to a registration that replaces this one. After `lost` or an expired session, keep the instance drained by
+    /// registering it with the status `DRAINING`.
+    #[prost(bool, tag = "9")]
+    pub draining: bool,
     /// Unset in a keepalive.
     #[prost(oneof = "hold_response::Event", tags = "1, 2, 3, 6")]
     pub event: ::core::option::Option<hold_response::Event>,

@@ -4516,6 +4516,9 @@ impl serde::Serialize for HoldResponse {
         if self.safe_until_ms != 0 {
             len += 1;
         }
+        if self.draining {
+            len += 1;
+        }
         if self.event.is_some() {
             len += 1;
         }
@@ -4537,6 +4540,9 @@ impl serde::Serialize for HoldResponse {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("safeUntilMs", ToString::to_string(&self.safe_until_ms).as_str())?;
+        }
+        if self.draining {
+            struct_ser.serialize_field("draining", &self.draining)?;
         }
         if let Some(v) = self.event.as_ref() {
             match v {
@@ -4571,6 +4577,7 @@ impl<'de> serde::Deserialize<'de> for HoldResponse {
             "fencingToken",
             "safe_until_ms",
             "safeUntilMs",
+            "draining",
             "waiting",
             "held",
             "lost",
@@ -4584,6 +4591,7 @@ impl<'de> serde::Deserialize<'de> for HoldResponse {
             Session,
             FencingToken,
             SafeUntilMs,
+            Draining,
             Waiting,
             Held,
             Lost,
@@ -4613,6 +4621,7 @@ impl<'de> serde::Deserialize<'de> for HoldResponse {
                             "session" => Ok(GeneratedField::Session),
                             "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
                             "safeUntilMs" | "safe_until_ms" => Ok(GeneratedField::SafeUntilMs),
+                            "draining" => Ok(GeneratedField::Draining),
                             "waiting" => Ok(GeneratedField::Waiting),
                             "held" => Ok(GeneratedField::Held),
                             "lost" => Ok(GeneratedField::Lost),
@@ -4640,6 +4649,7 @@ impl<'de> serde::Deserialize<'de> for HoldResponse {
                 let mut session__ = None;
                 let mut fencing_token__ = None;
                 let mut safe_until_ms__ = None;
+                let mut draining__ = None;
                 let mut event__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -4674,6 +4684,12 @@ impl<'de> serde::Deserialize<'de> for HoldResponse {
                             safe_until_ms__ = 
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
+                        }
+                        GeneratedField::Draining => {
+                            if draining__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("draining"));
+                            }
+                            draining__ = Some(map_.next_value()?);
                         }
                         GeneratedField::Waiting => {
                             if event__.is_some() {
@@ -4710,6 +4726,7 @@ impl<'de> serde::Deserialize<'de> for HoldResponse {
                     session: session__.unwrap_or_default(),
                     fencing_token: fencing_token__.unwrap_or_default(),
                     safe_until_ms: safe_until_ms__.unwrap_or_default(),
+                    draining: draining__.unwrap_or_default(),
                     event: event__,
                 })
             }

@@ -28,6 +28,10 @@
         "/baton.v1.Baton/Follow",
     ),
     (
+        "/v1/group/changes",
+        "/baton.v1.Baton/WatchGroupChanges",
+    ),
+    (
         "/v1/group/list",
         "/baton.v1.Baton/ListGroup",
     ),
@@ -132,12 +136,28 @@
         "/baton.v1.Baton/TakeJobs",
     ),
     (
+        "/v1/quota/list",
+        "/baton.v1.Baton/ListQuotas",
+    ),
+    (
+        "/v1/quota/remove",
+        "/baton.v1.Baton/RemoveQuota",
+    ),
+    (
+        "/v1/quota/set",
+        "/baton.v1.Baton/SetQuota",
+    ),
+    (
         "/v1/release",
         "/baton.v1.Baton/Release",
     ),
     (
         "/v1/semaphore/limit",
         "/baton.v1.Baton/SetLimit",
+    ),
+    (
+        "/v1/service/changes",
+        "/baton.v1.Baton/WatchServiceChanges",
     ),
     (
         "/v1/service/find",

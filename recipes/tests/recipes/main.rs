@@ -20,6 +20,7 @@ mod mutex_stress;
 mod proxy;
 mod queue;
 mod queue_stress;
+mod quotas;
 mod rate_limiter;
 mod rw_lock;
 mod semaphore;

@@ -1,8 +1,9 @@
-//! Member-local authentication state: tokens, password hashing and the auth revision. Users and roles are replicated and live
-//! in the state machine.
+//! Member-local authentication state: tokens, password hashing, rate limits and the auth revision. Users and roles are
+//! replicated and live in the state machine.
 
 mod jwt;
 mod passwords;
+mod rate_limits;
 mod rpc_permissions;
 mod simple_tokens;
 
@@ -18,6 +19,7 @@ use tokio::sync::watch;
 pub use jwt::fuzz;
 pub use jwt::{Jwt, JwtOptions};
 pub use passwords::{PasswordError, Passwords};
+pub use rate_limits::{RateLimited, RateLimits};
 pub use rpc_permissions::{Requirement, requirement_of};
 pub use simple_tokens::{SimpleTokens, UnindexedToken, UnknownToken};
 
@@ -67,6 +69,8 @@ pub struct Auth {
     pub tokens: Tokens,
     /// Hashes and verifies passwords.
     pub passwords: Passwords,
+    /// Enforces the users' request rates.
+    pub rate_limits: RateLimits,
 }
 
 impl Auth {
@@ -76,7 +80,10 @@ impl Auth {
             Some(jwt) => Tokens::Jwt(jwt.clone()),
             None => Tokens::Simple(SimpleTokens::new(options.token_ttl)),
         };
+        let rate_limits = RateLimits::default();
+        rate_limits.set(state.quotas().by_user());
         Self {
+            rate_limits,
             revision: watch::Sender::new(revision(state)),
             revocations: Mutex::default(),
             tokens,
@@ -109,7 +116,9 @@ impl Auth {
     pub fn effects(&self, effects: &[Effect], state: &RwLock<State>) {
         let is_changed = effects.contains(&Effect::AuthChanged);
         let now = if is_changed {
-            revision(&state.read())
+            let state = state.read();
+            self.rate_limits.set(state.quotas().by_user());
+            revision(&state)
         } else {
             0
         };

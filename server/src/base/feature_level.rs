@@ -105,6 +105,7 @@ pub fn needed_by(op: &Op) -> u32 {
             WITH_GUARDS
         }
         Op::EndLeases(_) => WITH_ENDED_LEASES,
+        Op::SetQuota(_) | Op::RemoveQuota(_) => WITH_QUOTAS,
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn part(caller: &Caller, number: usize) -> Cow<'_, Caller> {
 
 impl Coordinator {
     /// Admits a write that may have a request ID. `what` distinguishes RPCs whose requests have the same encoding.
-    pub(crate) fn admit_write<T: Message>(
+    pub(crate) fn admit_write<T: Message + 'static>(
         &self,
         what: &str,
         request: Request<T>,

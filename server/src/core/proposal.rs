@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
     AddGuard, AssignToken, BeginStateHash, Caller, DataDiffers, EndLeases, Expire, GrantLease,
-    KeepHistory, Publish, RemoveGuard, V2Expire,
+    KeepHistory, Publish, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
 };
 use baton_state_machine::Response;
 
@@ -85,5 +85,5 @@ proposals! {
 
 without_answer! {
     Publish Expire BeginStateHash AssignToken DataDiffers V2Expire AddGuard RemoveGuard GrantLease
-    KeepHistory EndLeases
+    KeepHistory EndLeases SetQuota RemoveQuota
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use baton_proto::peer::MemberRefusal;
-use baton_state_machine::{ApplyError, NotHeld};
+use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
 use tonic::{Code, Status};
 
 use crate::auth::PasswordError;
@@ -21,6 +21,8 @@ pub enum RpcError {
     ValueProvided,
     LeaseProvided,
     TooManyOps,
+    /// A multi-lock with this many locks.
+    TooManyLocks(usize),
     DuplicateKey,
     InvalidSortOption,
     InvalidClientApiVersion,
@@ -46,7 +48,9 @@ pub enum RpcError {
     NoAddress,
     InapplicableOption,
     FollowLimitExceeded,
+    TooLargeToWatch,
     InvalidGroup,
+    InvalidQuota(Arc<str>),
     DelayInGroup,
     RangeStreamSorted,
     RangeStreamFiltered,
@@ -72,6 +76,9 @@ pub enum RpcError {
     NotHeld(Arc<NotHeld>),
     GuardLocksOut,
     GuardNotFound,
+    QuotaExceeded(Arc<QuotaExceeded>),
+    QuotaNotFound,
+    TooManyQuotas,
     AlreadyInWaitQueue,
     Deadlock(Arc<str>),
     NotAnInteger,
@@ -103,6 +110,7 @@ pub enum RpcError {
     NoLeader,
     Stopped,
     TooManyRequests,
+    RateLimited(Arc<str>),
     Timeout,
     TimeoutLeaderFailed,
     TimeoutConnectionLost,
@@ -113,6 +121,8 @@ pub enum RpcError {
     MalformedEntry,
     /// The state store failed during defragmentation.
     ReclaimFailed,
+    /// The disk has no room for a defragmentation.
+    ReclaimNeedsSpace,
     /// The state store failed during a backup.
     BackupFailed,
     MembersTooOld,
@@ -160,6 +170,7 @@ impl RpcError {
                 InvalidArgument,
                 "etcdserver: too many operations in txn request",
             ),
+            Self::TooManyLocks(_) => (InvalidArgument, "baton: too many locks in `lock` and `also`"),
             Self::DuplicateKey => (
                 InvalidArgument,
                 "etcdserver: duplicate key given in txn request",
@@ -247,6 +258,11 @@ impl RpcError {
                 "baton: `read` and `also` are for locks, `permits` and `limit` for semaphores, `priority` is for elections, \
                  `instance` for services and `member` for groups, which have no `time_limit_ms`",
             ),
+            Self::TooLargeToWatch => (
+                FailedPrecondition,
+                "baton: cannot watch a service or group with more than 100000 keys, counting those of nested names: split it into \
+                 several names",
+            ),
             Self::FollowLimitExceeded => (
                 InvalidArgument,
                 "baton: more than 1000 keys or 1 MiB are under this prefix; use a watch",
@@ -324,6 +340,14 @@ impl RpcError {
                 "baton: this request took effect when it was first sent; its answer was too long to be remembered",
             ),
             Self::GuardNotFound => (NotFound, "baton: there is no guard for this prefix"),
+            Self::InvalidQuota(_) => (InvalidArgument, "baton: invalid quota"),
+            Self::QuotaExceeded(_) => (ResourceExhausted, "baton: quota exceeded"),
+            Self::RateLimited(_) => (ResourceExhausted, "baton: rate limit exceeded"),
+            Self::QuotaNotFound => (
+                NotFound,
+                "baton: no quota is set on exactly this prefix, queue or user",
+            ),
+            Self::TooManyQuotas => (FailedPrecondition, "baton: too many quotas"),
             Self::AlreadyInWaitQueue => (
                 FailedPrecondition,
                 "baton: this session already holds one of these locks, or waits for it",
@@ -414,6 +438,11 @@ impl RpcError {
                 Internal,
                 "baton: the log entry of this request cannot be decoded",
             ),
+            Self::ReclaimNeedsSpace => (
+                FailedPrecondition,
+                "baton: not enough free disk space to defragment: the member needs room for a copy of its live data. Free some \
+                 space or compact more history, then retry",
+            ),
             Self::ReclaimFailed => (
                 Internal,
                 "baton: the state store failed while defragmenting; see the member's log",
@@ -487,6 +516,10 @@ impl RpcError {
     /// Converts the error for the lock and election services. In etcd, errors of their underlying operations lose their gRPC
     /// code. Retryable errors keep it.
     pub fn into_wrapped_status(self) -> Status {
+        // etcd has no quotas, so there is no behavior to match.
+        if matches!(self, Self::QuotaExceeded(_) | Self::RateLimited(_)) {
+            return self.into();
+        }
         let status = Status::from(self);
         match status.code() {
             Code::Unavailable => status,
@@ -500,7 +533,19 @@ impl From<RpcError> for Status {
         let (code, text) = error.wire();
         match error {
             RpcError::NotHeld(why) => Self::new(code, write_guard_message(&why)),
+            RpcError::QuotaExceeded(why) => Self::new(code, format!("{text}: {why}")),
+            RpcError::InvalidQuota(why) | RpcError::RateLimited(why) => {
+                Self::new(code, format!("{text}: {why}"))
+            }
+            RpcError::TooManyQuotas => Self::new(
+                code,
+                format!("{text}: a cluster has at most {QUOTAS_MAX}; remove one first"),
+            ),
             RpcError::Deadlock(cycle) => Self::new(code, format!("{text}: {cycle}")),
+            RpcError::TooManyLocks(count) => {
+                let max = baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
+                Self::new(code, format!("{text}: got {count}, the maximum is {max}"))
+            }
             RpcError::ReservedName(name) => {
                 Self::new(code, format!("{text}: choose a name other than {name:?}"))
             }
@@ -563,6 +608,9 @@ impl From<ApplyError> for RpcError {
             ApplyError::NotHeld(why) => Self::NotHeld(why),
             ApplyError::GuardLocksOut => Self::GuardLocksOut,
             ApplyError::GuardNotFound => Self::GuardNotFound,
+            ApplyError::QuotaExceeded(why) => Self::QuotaExceeded(why),
+            ApplyError::QuotaNotFound => Self::QuotaNotFound,
+            ApplyError::TooManyQuotas => Self::TooManyQuotas,
             ApplyError::RetryDiffers => Self::RetryDiffers,
             ApplyError::AnswerTooLong => Self::AnswerTooLong,
         }
@@ -574,6 +622,7 @@ impl From<ScanError> for RpcError {
         match error {
             ScanError::Refused(error) => error.into(),
             ScanError::HistoryLost => Self::HistoryLost,
+            ScanError::TooManyRequests => Self::TooManyRequests,
         }
     }
 }

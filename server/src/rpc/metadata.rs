@@ -9,8 +9,8 @@ use tokio::sync::watch;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
-use super::Context;
 use super::error::RpcError;
+use super::{Context, rate_limit};
 use crate::core::{Core, Leadership};
 
 /// Metadata key with which a client asks to be rejected by a member that has no leader.
@@ -38,12 +38,17 @@ pub enum Call {
     StreamOnLearner,
 }
 
-/// Admits a request and returns its caller. Checks the member's role, the client version and the leader, in that order.
+/// Admits a request and returns its caller. Checks the member's role, the client version, the leader and the user's rate limit,
+/// in that order.
 ///
 /// # Errors
-/// The member is a learner and does not serve the call, the version is not UTF-8, a required leader is unknown, or a fencing
-/// token is malformed.
-pub fn admit<T>(core: &Core, request: &Request<T>, call: Call) -> Result<Caller, RpcError> {
+/// The member is a learner and does not serve the call, the version is not UTF-8, a required leader is unknown, the user is
+/// over its rate limit, or a fencing token is malformed.
+pub fn admit<T: 'static>(
+    core: &Core,
+    request: &Request<T>,
+    call: Call,
+) -> Result<Caller, RpcError> {
     let metadata = request.metadata();
     let status = core.raft_status();
     let is_for_learner = matches!(call, Call::UnaryOnLearner | Call::StreamOnLearner);
@@ -58,6 +63,9 @@ pub fn admit<T>(core: &Core, request: &Request<T>, call: Call) -> Result<Caller,
         return Err(RpcError::NoLeader);
     }
     let caller = request.extensions().get::<Caller>();
+    if let Some(caller) = caller {
+        rate_limit::charge(core, caller, request.get_ref())?;
+    }
     Ok(Caller {
         fencing_tokens: fencing_tokens(metadata)?,
         ..caller.cloned().unwrap_or_default()
@@ -93,7 +101,7 @@ fn fencing_tokens(metadata: &MetadataMap) -> Result<Vec<i64>, RpcError> {
 
 impl Context {
     /// Admits a unary call that learners reject. See [`admit`].
-    pub(crate) fn admit<T>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
+    pub(crate) fn admit<T: 'static>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
         admit(&self.core, request, Call::Unary)
     }
 }

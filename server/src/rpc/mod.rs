@@ -5,6 +5,7 @@ pub(crate) mod header;
 mod lease;
 mod limits;
 pub(crate) mod metadata;
+mod rate_limit;
 pub(crate) mod receipt;
 pub(crate) mod validate;
 pub(crate) mod write;

@@ -9,6 +9,7 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
 use crate::changes::Change;
+use crate::quota_usage::QuotaExceeded;
 use crate::{Rev, RowChange, v2};
 
 /// The outcome of one entry.
@@ -120,6 +121,12 @@ pub enum ApplyError {
     GuardLocksOut,
     #[error("guard not found")]
     GuardNotFound,
+    #[error("quota exceeded: {0}")]
+    QuotaExceeded(Arc<QuotaExceeded>),
+    #[error("quota not found")]
+    QuotaNotFound,
+    #[error("too many quotas")]
+    TooManyQuotas,
     #[error("the request ID was already used for a different request")]
     RetryDiffers,
     #[error(
@@ -168,7 +175,7 @@ pub enum Effect {
     },
     /// A member's name, addresses or role changed.
     MembersChanged,
-    /// Users or roles changed, or authentication was enabled or disabled.
+    /// Users, roles or rate limits changed, or authentication was enabled or disabled.
     AuthChanged,
     /// An auth token was issued to a user.
     TokenAssigned {

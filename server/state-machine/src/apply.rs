@@ -63,7 +63,12 @@ impl State {
             // Every member stores the response to a retryable request.
             is_awaited: is_awaited || named.is_some(),
         };
+        self.alarms.uses_reserve = command.uses_reserve;
         let outcome = self.run(term, command, answering, &mut changes);
+        self.alarms.uses_reserve = false;
+        if is_awaited && let Err(ApplyError::QuotaExceeded(why)) = &outcome {
+            self.quotas.count_rejection(&why.prefix);
+        }
         if let (Some(named), Ok(response)) = (named, &outcome) {
             let rows = self.answers.keep(named, self.revision, response);
             changes.rows.extend(rows);
@@ -125,6 +130,8 @@ impl State {
             }
             Some(Op::AddGuard(guard)) => self.add_guard(guard, changes),
             Some(Op::RemoveGuard(guard)) => self.remove_guard(&guard.prefix, changes),
+            Some(Op::SetQuota(quota)) => self.set_quota(quota, changes),
+            Some(Op::RemoveQuota(quota)) => self.remove_quota(quota, changes),
             Some(Op::GrantLease(GrantLease { id, ttl_ms })) => {
                 let seconds = i64::from(ttl_ms / 1000).max(1);
                 self.new_lease(*id, seconds, *ttl_ms, changes)?;
@@ -181,6 +188,7 @@ impl State {
         if txn::needs_existing_key(request) && !self.exists(&request.key) {
             return Err(ApplyError::KeyNotFound);
         }
+        self.check_put_quotas(request)?;
         let mut next = NextRevision::begin(self, changes);
         let response = next.put(request, answering);
         next.commit();
@@ -216,6 +224,7 @@ impl State {
         let branches = Branches::decide(self, request, answering.archive);
         txn::check(self, request, &branches)?;
         self.admit_changes(caller, request, &branches)?;
+        self.check_txn_quotas(request, &branches)?;
         let mut next = NextRevision::begin(self, changes);
         let response = txn::run(&mut next, request, &branches, answering);
         next.commit();

@@ -8,10 +8,10 @@
 //! are exempt as well.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::prefixes::prefixes_of;
 use crate::{KeyRange, RowChange, rows};
 
 /// All guards.
@@ -59,23 +59,7 @@ impl Guards {
     /// Returns the guards whose prefixes overlap `range`.
     pub fn over<'a>(&'a self, range: &KeyRange) -> Vec<(&'a Bytes, &'a Bytes)> {
         let start = range.start();
-        let mut found = Vec::new();
-        // Find the prefixes of `start`, longest first. Each candidate is the last guard at or below the remaining part.
-        let mut left = Some(start.len());
-        while let Some(len) = left {
-            let below = (Bound::Unbounded, Bound::Included(&start[..len]));
-            let Some(last) = self.locks.range::<[u8], _>(below).next_back() else {
-                break;
-            };
-            let shared = last.0.iter().zip(start).take_while(|(a, b)| a == b);
-            let shared = shared.count();
-            if shared == last.0.len() {
-                found.push(last);
-                left = shared.checked_sub(1);
-            } else {
-                left = Some(shared);
-            }
-        }
+        let mut found: Vec<_> = prefixes_of(&self.locks, start).collect();
         if !range.is_single() {
             let inside = self.locks.range::<[u8], _>(range.bounds());
             found.extend(inside.filter(|(prefix, _)| *prefix != start));

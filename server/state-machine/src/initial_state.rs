@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use baton_proto::authpb::{Role, User};
-use baton_proto::log::{Membership, StoredAuth};
+use baton_proto::log::{Membership, SetQuota, StoredAuth};
 use bytes::Bytes;
+use prost::Message;
 
 use crate::members::Members;
 use crate::rows::name_of;
@@ -25,6 +26,8 @@ pub struct InitialState {
     pub roles: Vec<Role>,
     /// Write guards: lock names by prefix.
     pub guards: BTreeMap<Bytes, Bytes>,
+    /// All quotas.
+    pub quotas: Vec<SetQuota>,
     /// The members of the new cluster.
     pub members: Membership,
 }
@@ -61,6 +64,10 @@ impl InitialState {
         all.extend(responses.map(|(number, response)| rows::answer(number, Some(response))));
         let guards = self.guards.into_iter();
         all.extend(guards.map(|(prefix, lock)| rows::guard(&prefix, Some(lock))));
+        for SetQuota { subject, limits } in self.quotas {
+            let limits = Some(limits.unwrap_or_default().encode_to_vec());
+            all.push(rows::quota(&subject.unwrap_or_default(), limits));
+        }
         all.push(rows::auth(&self.auth));
         for mut user in self.users {
             user.roles.sort();

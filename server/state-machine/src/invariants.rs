@@ -63,6 +63,14 @@ impl State {
                 ));
             }
         }
+        let mut recounted = self.quotas.clone();
+        recounted.recount(&self.index);
+        let mut quotas = self.quotas.by_prefix.iter().zip(&recounted.by_prefix);
+        if let Some((tracked, counted)) = quotas.find(|(tracked, counted)| tracked != counted) {
+            return Err(format!(
+                "the keys amount to quota {counted:?}, but the state tracks {tracked:?}"
+            ));
+        }
         self.v2.check()?;
         match attached.first_key_value() {
             Some((id, keys)) => Err(format!(

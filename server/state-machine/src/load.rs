@@ -1,7 +1,9 @@
 //! Rebuilds the state from the rows of the state store or of a snapshot.
 
 use baton_proto::authpb::{Role, User};
-use baton_proto::log::{StoredAuth, StoredHold, StoredLease, StoredMember};
+use baton_proto::log::{
+    QuotaLimits, QuotaSubject, StoredAuth, StoredHold, StoredLease, StoredMember,
+};
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
@@ -101,6 +103,7 @@ impl Loading {
         } = self;
         let (index, attached) = keys.finish();
         state.index = index;
+        state.quotas.recount(&state.index);
         state.revision = state.revision.max(state.compact_revision);
         for (lease, key) in attached {
             if !state.leases.attach(lease, key.clone()) && !planted(Mutant::SnapshotWithoutLeases) {
@@ -186,6 +189,10 @@ impl State {
         } else if let Some(prefix) = key.strip_prefix(rows::GUARD) {
             self.guards
                 .set(&Bytes::copy_from_slice(prefix), Some(value));
+        } else if let Some(subject) = key.strip_prefix(rows::QUOTA) {
+            let subject = QuotaSubject::decode(subject).map_err(|_| malformed("not a quota"))?;
+            let limits = QuotaLimits::decode(value).map_err(|_| malformed("not a quota"))?;
+            self.quotas.set(&subject, Some(limits), &self.index);
         } else if key.starts_with(rows::LEASE) {
             let StoredLease { id, ttl, ttl_ms } =
                 StoredLease::decode(value).map_err(|_| malformed("not a lease"))?;

@@ -108,6 +108,10 @@ mutants! {
     TokenOutlivesPassword = "token-outlives-password",
     /// A delete inside a transaction bypasses write guards. A stale holder deletes the next holder's data.
     GuardIgnored = "guard-ignored",
+    /// A put inside a transaction bypasses quotas. A prefix or a queue grows beyond its limit.
+    QuotaIgnored = "quota-ignored",
+    /// Deleting a key that has a lease does not reduce a quota's usage. Writes are refused although there is room.
+    QuotaLeaks = "quota-leaks",
     /// A Hold stream reports lease renewals without renewing. It outlives its lease, so two clients hold the same lock.
     HoldUnrenewed = "hold-unrenewed",
     /// Server-side recipe calls ignore their request ID. A retry takes effect again.

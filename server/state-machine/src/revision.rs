@@ -157,6 +157,10 @@ impl<'a> NextRevision<'a> {
     }
 
     pub fn commit(mut self) {
+        // Each event still has the pair that it replaced, even if this revision wrote that pair.
+        for event in &self.events {
+            self.state.quotas.record(event);
+        }
         if self.repeats {
             self.settle_previous();
         }

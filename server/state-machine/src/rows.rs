@@ -14,6 +14,7 @@
 //! | Meta | `hold/` number (8 bytes) | `log.StoredHold` |
 //! | Meta | `lease/` id (8 bytes) | `log.StoredLease` |
 //! | Meta | `member/` id (8 bytes) | `log.StoredMember` |
+//! | Meta | `quota/` `log.QuotaSubject` | `log.QuotaLimits` |
 //! | Meta | `v2/` … | see [`v2`](crate::v2) |
 //!
 //! The revision of the store has no row of its own: compaction never removes what lies above the
@@ -22,11 +23,11 @@
 
 use baton_proto::authpb::{Permission, Role, User};
 use baton_proto::etcdserverpb as pb;
-use baton_proto::log::{StoredAuth, StoredHold, StoredLease, StoredMember};
+use baton_proto::log::{QuotaSubject, StoredAuth, StoredHold, StoredLease, StoredMember};
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use crate::{RowChange, Table};
 
@@ -46,6 +47,7 @@ pub(crate) const HISTORY: &[u8] = b"history";
 pub(crate) const HOLD: &[u8] = b"hold/";
 pub(crate) const LEASE: &[u8] = b"lease/";
 pub(crate) const MEMBER: &[u8] = b"member/";
+pub(crate) const QUOTA: &[u8] = b"quota/";
 /// Prefix of the server layer's rows, which the state machine ignores.
 pub(crate) const SERVER: &[u8] = b"server/";
 
@@ -112,6 +114,25 @@ pub(crate) fn put(rev: Rev, mut kv: KeyValue) -> (RowChange, KeyValue) {
         value: Some(row.slice(REV_KEY_LEN..)),
     };
     (change, kv)
+}
+
+/// Derives the length of a pair's value from the size of its [row](put), because the value may not be cached. The key and
+/// value of `metadata` are ignored.
+pub(crate) fn value_len(key_len: usize, metadata: &KeyValue, row_bytes: usize) -> usize {
+    // A field takes a one-byte tag and a varint, and is omitted if it is zero or empty.
+    let field = |number: u64| usize::from(number != 0) * (1 + encoded_len_varint(number));
+    let numbers = [
+        key_len as u64,
+        metadata.create_revision.cast_unsigned(),
+        metadata.mod_revision.cast_unsigned(),
+        metadata.version.cast_unsigned(),
+        metadata.lease.cast_unsigned(),
+    ];
+    let others = REV_KEY_LEN + key_len + numbers.into_iter().map(field).sum::<usize>();
+    let encoded = row_bytes.saturating_sub(others);
+    let mut lens = (0..=encoded).rev();
+    lens.find(|len| len + field(*len as u64) <= encoded)
+        .unwrap_or(0)
 }
 
 /// Encodes the row of a tombstone. The returned key is a slice of it.
@@ -269,6 +290,14 @@ pub(crate) fn guard(prefix: &[u8], lock: Option<Bytes>) -> RowChange {
         table: Table::Meta,
         key: [GUARD, prefix].concat().into(),
         value: lock,
+    }
+}
+
+pub(crate) fn quota(subject: &QuotaSubject, limits: Option<Vec<u8>>) -> RowChange {
+    RowChange {
+        table: Table::Meta,
+        key: [QUOTA, &subject.encode_to_vec()].concat().into(),
+        value: limits.map(Bytes::from),
     }
 }
 

@@ -14,6 +14,7 @@ use crate::holds::Holds;
 use crate::index::{Index, Size};
 use crate::lease::LeaseTable;
 use crate::members::Members;
+use crate::quotas::Quotas;
 use crate::{ApplyError, Lease, Remembered, v2};
 
 /// Everything that is replicated.
@@ -29,6 +30,7 @@ pub struct State {
     pub(crate) members: Members,
     pub(crate) auth: Auth,
     pub(crate) guards: Guards,
+    pub(crate) quotas: Quotas,
     pub(crate) holds: Holds,
     pub(crate) answers: DedupTable,
     pub(crate) v2: v2::Tree,
@@ -52,6 +54,7 @@ impl State {
             members: Members::default(),
             auth: Auth::default(),
             guards: Guards::default(),
+            quotas: Quotas::default(),
             holds: Holds::default(),
             answers: DedupTable::default(),
             v2: v2::Tree::default(),

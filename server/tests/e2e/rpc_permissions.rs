@@ -351,6 +351,8 @@ fn rows() -> Vec<Row> {
         row("/baton.v1.Baton/WatchService", Read, service),
         row("/baton.v1.Baton/ListGroup", Read, group),
         row("/baton.v1.Baton/WatchGroup", Read, group),
+        row("/baton.v1.Baton/WatchServiceChanges", Read, service),
+        row("/baton.v1.Baton/WatchGroupChanges", Read, group),
         // The keys of semaphores, counters, latches and queues are outside `k/`.
         row("/baton.v1.Baton/SetLimit", Root, |_| v1::SetLimitRequest {
             semaphore: "s".to_owned(),
@@ -398,6 +400,9 @@ fn rows() -> Vec<Row> {
         }),
         empty("/baton.v1.Baton/ListGuards", Root),
         empty("/baton.v1.Baton/RemoveGuard", Root),
+        empty("/baton.v1.Baton/SetQuota", Root),
+        empty("/baton.v1.Baton/ListQuotas", Identity),
+        empty("/baton.v1.Baton/RemoveQuota", Root),
         row("/baton.v1.Baton/PushJobs", Root, |_| v1::PushJobsRequest {
             queue: "q".to_owned(),
             jobs: vec![v1::NewJob::default()],

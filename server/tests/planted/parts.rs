@@ -9,7 +9,7 @@ use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
-use baton_proto::log::{AddGuard, Caller, Command, Expire};
+use baton_proto::log::{AddGuard, Caller, Command, Expire, QuotaLimits, QuotaSubject, SetQuota};
 use baton_state_machine::{
     Applied, CompactCursor, Effect, KeyRange, Response, RowChange, State, Table,
 };
@@ -355,6 +355,45 @@ fn a_delete_in_a_transaction_is_subject_to_write_guards() {
             ..Default::default()
         };
         !is_permitted(&mut state, Op::Txn(txn))
+    });
+}
+
+/// Returns a state in which `limited/` may have one key.
+fn with_quota() -> State {
+    let mut state = State::new();
+    let quota = SetQuota {
+        subject: Some(QuotaSubject {
+            prefix: "limited/".into(),
+            ..Default::default()
+        }),
+        limits: Some(QuotaLimits {
+            max_keys: Some(1),
+            ..Default::default()
+        }),
+    };
+    apply(&mut state, 1, Op::SetQuota(quota));
+    state
+}
+
+#[test]
+fn a_put_in_a_transaction_is_subject_to_quotas() {
+    is_broken_by(Mutant::QuotaIgnored, || {
+        let mut state = with_quota();
+        apply(&mut state, 1, put("limited/a", 0));
+        let second = baton_recipes_core::txn::put(&"limited/b".into(), Bytes::new(), 0);
+        let txn = baton_recipes_core::txn::when(Vec::new(), vec![second]);
+        apply(&mut state, 1, Op::Txn(txn)).outcome.is_err()
+    });
+}
+
+#[test]
+fn deleting_a_leased_key_frees_its_quota() {
+    is_broken_by(Mutant::QuotaLeaks, || {
+        let mut state = with_quota();
+        apply(&mut state, 1, grant(7));
+        apply(&mut state, 1, put("limited/a", 7));
+        apply(&mut state, 1, delete("limited/a"));
+        apply(&mut state, 1, put("limited/b", 0)).outcome.is_ok()
     });
 }
 

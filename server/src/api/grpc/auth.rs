@@ -26,7 +26,10 @@ impl Auth {
         Self { rpc: rpc.clone() }
     }
 
-    async fn change<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {
+    async fn change<W: Write + 'static>(
+        &self,
+        request: Request<W>,
+    ) -> Result<Response<W::Response>, Status> {
         let caller = self.rpc.admit(&request)?;
         let response = self.rpc.write(&caller, request.into_inner()).await?;
         Ok(Response::new(response))

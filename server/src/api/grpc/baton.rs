@@ -16,7 +16,8 @@ use crate::base::core_thread::pausable;
 use crate::coordination::hold::Hold;
 use crate::coordination::job_queue::{Queue, poll};
 use crate::coordination::{
-    Coordinator, barrier, check_segment, counter, discovery, follow, history, latch, write_guards,
+    Coordinator, barrier, check_segment, counter, discovery, follow, history, latch, quotas,
+    write_guards,
 };
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
@@ -37,7 +38,7 @@ impl Baton {
     }
 
     /// Admits a server-streaming call. The returned future resolves with the error that must end the stream.
-    fn streaming<T>(
+    fn streaming<T: 'static>(
         &self,
         request: &Request<T>,
     ) -> Result<
@@ -322,6 +323,36 @@ impl pb::baton_server::Baton for Baton {
         )))
     }
 
+    type WatchServiceChangesStream = ReceiverStream<Result<pb::ServiceChanges, Status>>;
+
+    async fn watch_service_changes(
+        &self,
+        request: Request<pb::FindServiceRequest>,
+    ) -> Result<Response<Self::WatchServiceChangesStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        let service = discovery::service(request.into_inner().service)?;
+        Ok(spawn_stream!(end, |responses| service.watch_changes(
+            &coordinator,
+            &caller,
+            &responses
+        )))
+    }
+
+    type WatchGroupChangesStream = ReceiverStream<Result<pb::GroupChanges, Status>>;
+
+    async fn watch_group_changes(
+        &self,
+        request: Request<pb::ListGroupRequest>,
+    ) -> Result<Response<Self::WatchGroupChangesStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        let group = discovery::group(request.into_inner().group)?;
+        Ok(spawn_stream!(end, |responses| group.watch_changes(
+            &coordinator,
+            &caller,
+            &responses
+        )))
+    }
+
     async fn push_job(
         &self,
         request: Request<pb::PushJobRequest>,
@@ -525,6 +556,35 @@ impl pb::baton_server::Baton for Baton {
         self.coordinator.rpc.admit(&request)?;
         let guards = write_guards::list(&self.coordinator).await?;
         Ok(Response::new(pb::ListGuardsResponse { guards }))
+    }
+
+    async fn set_quota(
+        &self,
+        request: Request<pb::SetQuotaRequest>,
+    ) -> Result<Response<pb::SetQuotaResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("SetQuota", request)?;
+        let set = quotas::set(&self.coordinator, &caller, request);
+        self.deduplicate(&caller, set.map_ok(|()| pb::SetQuotaResponse {}))
+            .await
+    }
+
+    async fn remove_quota(
+        &self,
+        request: Request<pb::RemoveQuotaRequest>,
+    ) -> Result<Response<pb::RemoveQuotaResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("RemoveQuota", request)?;
+        let removed = quotas::remove(&self.coordinator, &caller, request);
+        self.deduplicate(&caller, removed.map_ok(|()| pb::RemoveQuotaResponse {}))
+            .await
+    }
+
+    async fn list_quotas(
+        &self,
+        request: Request<pb::ListQuotasRequest>,
+    ) -> Result<Response<pb::ListQuotasResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let quotas = quotas::list(&self.coordinator, &caller).await?;
+        Ok(Response::new(pb::ListQuotasResponse { quotas }))
     }
 
     async fn keep_history(

@@ -4,6 +4,7 @@ mod access;
 mod body;
 mod health;
 mod probe;
+mod quota_metrics;
 mod routes;
 
 use std::any::Any;

@@ -3,6 +3,7 @@
 use baton_proto::etcdserverpb::AlarmType;
 use http::StatusCode;
 
+use super::quota_metrics::QuotaSeries;
 use super::{Probe, error};
 use crate::api::grpc::Authenticator;
 use crate::base::cluster_version::ClusterVersion;
@@ -54,6 +55,8 @@ fn facts(core: &Core, quota_bytes: Option<u64>) -> ScrapeValues {
     let disk_bytes = core.disk_bytes();
     let state = core.state().read();
     let used_bytes = state.size_bytes();
+    let rate_limits = &core.shared.auth.rate_limits;
+    let quotas = QuotaSeries::new(state.quotas(), |user| rate_limits.rejections(user));
     let alarms = state.alarms().iter();
     let refusing = state.alarms_of(core.member_id());
     ScrapeValues {
@@ -74,6 +77,7 @@ fn facts(core: &Core, quota_bytes: Option<u64>) -> ScrapeValues {
         disk_bytes: disk_bytes.max(used_bytes),
         used_bytes,
         quota_bytes,
+        quota_series: quotas.to_string(),
         refusing: refusing.map(|(_, kind)| name(*kind)).collect(),
         alarms: alarms
             .map(|(member, kind)| (*member, name(*kind)))

@@ -79,6 +79,8 @@ pub struct ScrapeValues {
     pub alarms: Vec<(u64, &'static str)>,
     /// Names of the alarms that make this member reject requests.
     pub refusing: Vec<&'static str>,
+    /// The series of the quotas on prefixes, queues and users, already in the text format.
+    pub quota_series: String,
 }
 
 impl Metrics {
@@ -121,7 +123,7 @@ impl Metrics {
         self.write_cluster_version(facts.cluster_version);
         self.write_alarms(facts);
         process::write();
-        self.handle.render()
+        self.handle.render() + &facts.quota_series
     }
 
     /// Reports every alarm in the cluster. `server_id` is the member that the alarm names, or 0 for the whole cluster.
@@ -347,6 +349,14 @@ const COUNTERS: &[(&str, &str)] = &[
         "etcd_debugging_server_lease_expired_total",
         "Leases that expired.",
     ),
+    (
+        "baton_pressure_compactions_total",
+        "Compactions that this member requested because its quota or memory was running out.",
+    ),
+    (
+        "baton_storage_reserve_writes_total",
+        "Writes admitted to the storage reserve under the NOSPACE alarm.",
+    ),
     ("baton_lock_granted_total", "Locks granted to lock calls."),
     (
         "baton_lock_cancelled_total",
@@ -385,6 +395,10 @@ const COUNTERS: &[(&str, &str)] = &[
     (
         "baton_connections_refused_total",
         "Connections and calls refused because there were no file descriptors left.",
+    ),
+    (
+        "baton_responses_aborted_total",
+        "Large responses aborted because the client stopped reading while others waited for memory.",
     ),
     (
         "baton_log_lines_dropped_total",
@@ -467,6 +481,14 @@ const GAUGES: &[(&str, &str)] = &[
         "etcd_debugging_mvcc_pending_events_total",
         "Events buffered for watchers. Always 0, because a slow watcher rereads events from the store.",
     ),
+    (
+        "baton_history_memory_bytes",
+        "Estimated memory used by uncompacted history.",
+    ),
+    (
+        "baton_history_memory_limit_bytes",
+        "Memory that history may use; 0 if the memory limit is unknown.",
+    ),
     ("baton_lock_waiting", "Lock calls waiting for a lock."),
     ("baton_queue_waiting", "Claim calls waiting for a job."),
     ("baton_election_waiting", "Campaigns waiting to be elected."),
@@ -497,6 +519,10 @@ const GAUGES: &[(&str, &str)] = &[
 
 /// Gauges that get their labels as they are recorded.
 const LABELLED_GAUGES: &[(&str, &str)] = &[
+    (
+        "baton_requests_waiting",
+        "Requests that overload control is holding in a queue, by priority.",
+    ),
     (
         "etcd_server_feature_enabled",
         "Whether the feature behind an etcd feature gate is enabled.",
@@ -543,6 +569,14 @@ fn start_series() {
         metrics::describe_gauge!(*name, *meaning);
         metrics::gauge!(*name).set(0.0);
     }
+    metrics::describe_counter!(
+        "baton_requests_queued_total",
+        "Times that overload control queued a request, by priority."
+    );
+    metrics::describe_counter!(
+        "baton_requests_shed_total",
+        "Requests that overload control refused, by priority."
+    );
     for (name, meaning) in LABELLED_GAUGES {
         metrics::describe_gauge!(*name, *meaning);
     }

@@ -11,7 +11,7 @@ use baton_proto::etcdserverpb::{
 use baton_proto::log::command::Op;
 use baton_proto::log::{
     AddGuard, AssignToken, Caller, Command, DataDiffers, EndLeases, Expire, GrantLease,
-    KeepHistory, RemoveGuard, V2Change, V2Expire,
+    KeepHistory, RemoveGuard, RemoveQuota, SetQuota, V2Change, V2Expire,
 };
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{
@@ -274,6 +274,8 @@ request! {
     GrantLease => GrantLease,
     KeepHistory => KeepHistory,
     EndLeases => EndLeases,
+    SetQuota => SetQuota,
+    RemoveQuota => RemoveQuota,
 }
 
 pub fn command(op: impl Into<Request>) -> Command {

@@ -1,0 +1,58 @@
+//! Charges a call to its user's rate limit, unless refusing the call could cost a holder its lock or keep the lock from others.
+
+use std::any::Any;
+
+use baton_proto::etcdserverpb as pb;
+use baton_proto::log::Caller;
+use baton_proto::{v1, v3electionpb, v3lockpb};
+use baton_recipes_core::priority::Priority;
+use tonic::Streaming;
+
+use super::error::RpcError;
+use crate::core::Core;
+
+/// Takes a token from the caller's bucket, if the caller has one and the request is not exempt.
+pub(super) fn charge(core: &Core, caller: &Caller, request: &dyn Any) -> Result<(), RpcError> {
+    let limits = &core.shared.auth.rate_limits;
+    if limits.is_empty() || is_exempt(request) {
+        return Ok(());
+    }
+    let taken = limits.take(&caller.user);
+    taken.map_err(|why| RpcError::RateLimited(why.to_string().into()))
+}
+
+fn is_exempt(request: &dyn Any) -> bool {
+    macro_rules! is_one_of {
+        ($($kind:ty),+ $(,)?) => { $(request.is::<$kind>())||+ };
+    }
+    if let Some(txn) = request.downcast_ref() {
+        return Priority::of_txn(txn) <= Priority::Release;
+    }
+    if let Some(delete) = request.downcast_ref() {
+        return Priority::of_delete(delete) <= Priority::Release;
+    }
+    if let Some(hold) = request.downcast_ref::<v1::HoldRequest>() {
+        // Resuming a hold renews its lease.
+        return hold.fencing_token != 0;
+    }
+    is_one_of!(
+        // Renewals, and the calls with which a holder learns whether it has lost its lock.
+        Streaming<pb::LeaseKeepAliveRequest>,
+        v1::ExtendJobsRequest,
+        pb::LeaseTimeToLiveRequest,
+        Streaming<pb::WatchRequest>,
+        // Releases.
+        pb::LeaseRevokeRequest,
+        v3lockpb::UnlockRequest,
+        v3electionpb::ResignRequest,
+        v1::ReleaseRequest,
+        v1::HandOverRequest,
+        v1::AcknowledgeJobRequest,
+        v1::AcknowledgeJobsRequest,
+        v1::FailJobRequest,
+        v1::ReturnJobRequest,
+        // An administrator must be able to lift its own limit.
+        v1::SetQuotaRequest,
+        v1::RemoveQuotaRequest,
+    )
+}

@@ -1,0 +1,122 @@
+//! How much of a [quota](crate::quotas) a key uses, and the error for a write that would exceed one.
+//!
+//! A job counts as one key, with the size of its payload's key and value. The other keys of a queue, such as claims and retry
+//! metadata, are free, and so are the session keys that the Rust library writes with each of them. Only a push therefore
+//! increases a queue's usage, and a full queue can always be drained.
+//!
+//! These rules decide whether an entry takes effect, so changing them requires a new feature level. For that reason they do not
+//! reuse the recipes' own classification of keys.
+
+use std::fmt;
+use std::ops::{AddAssign, SubAssign};
+
+use baton_recipes_core::job_queue::PREFIX as QUEUES;
+use bytes::Bytes;
+
+/// A number of live keys, and the total size of those keys and their values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Number of keys or jobs.
+    pub keys: u64,
+    /// Size in bytes.
+    pub bytes: u64,
+}
+
+impl Usage {
+    /// Returns the usage of one key.
+    pub(crate) fn of(key: &[u8], value_len: usize) -> Self {
+        let key_len = match queue_directory(key) {
+            // The first failure of a job moves its payload from `job/` to `body/`, which must not increase the usage.
+            Some(b"body") => key.len() - 1,
+            Some(
+                b"item" | b"later" | b"dead" | b"group" | b"dedup" | b"claim" | b"attempt"
+                | b"line",
+            ) => return Self::default(),
+            _ if is_session_key(key) => return Self::default(),
+            _ => key.len(),
+        };
+        Self {
+            keys: 1,
+            bytes: (key_len + value_len) as u64,
+        }
+    }
+}
+
+impl AddAssign for Usage {
+    fn add_assign(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.bytes += other.bytes;
+    }
+}
+
+impl SubAssign for Usage {
+    fn sub_assign(&mut self, other: Self) {
+        self.keys -= other.keys;
+        self.bytes -= other.bytes;
+    }
+}
+
+fn is_session_key(key: &[u8]) -> bool {
+    key.starts_with(b"baton.recipes/sessions/") || key.starts_with(b"baton.recipes/lanes/")
+}
+
+/// Splits `path` at its first slash.
+fn split_segment(path: &[u8]) -> Option<(&[u8], &[u8])> {
+    let slash = path.iter().position(|byte| *byte == b'/')?;
+    Some((&path[..slash], &path[slash + 1..]))
+}
+
+/// Returns the directory of a queue that contains `key`.
+fn queue_directory(key: &[u8]) -> Option<&[u8]> {
+    let (_, rest) = split_segment(key.strip_prefix(QUEUES.as_bytes())?)?;
+    Some(split_segment(rest)?.0)
+}
+
+/// Returns the name of the queue whose keys are exactly those under `prefix`.
+pub fn queue_of_prefix(prefix: &[u8]) -> Option<&[u8]> {
+    let (name, rest) = split_segment(prefix.strip_prefix(QUEUES.as_bytes())?)?;
+    (!name.is_empty() && rest.is_empty()).then_some(name)
+}
+
+/// The quantity that a storage quota limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    /// [`Usage::keys`].
+    Keys,
+    /// [`Usage::bytes`].
+    Bytes,
+}
+
+/// Why a quota refused a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuotaExceeded {
+    /// The quota's prefix.
+    pub prefix: Bytes,
+    /// The limited quantity, and the unit of the other fields.
+    pub resource: Resource,
+    /// The quota's limit.
+    pub limit: u64,
+    /// Usage before the write.
+    pub used: u64,
+    /// Net increase that the write would have caused.
+    pub added: u64,
+}
+
+impl fmt::Display for QuotaExceeded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, name, items, remedy) = match queue_of_prefix(&self.prefix) {
+            Some(queue) => ("queue", queue, "jobs", "drain the queue"),
+            None => ("prefix", &self.prefix[..], "keys", "delete keys"),
+        };
+        let unit = match self.resource {
+            Resource::Keys => items,
+            Resource::Bytes => "bytes",
+        };
+        let name = String::from_utf8_lossy(name);
+        let (limit, used, added) = (self.limit, self.used, self.added);
+        write!(
+            f,
+            "{kind} {name:?} uses {used} of {limit} {unit}, and this write would add {added}; {remedy} or raise the quota"
+        )
+    }
+}
