@@ -54,10 +54,12 @@ struct Manual;
 mod barrier;
 mod cache;
 mod config;
+mod contention;
 mod counter;
 #[cfg(feature = "cron")]
 mod cron;
 mod dedup;
+mod directory;
 mod double_barrier;
 mod election;
 mod error;
@@ -103,13 +105,18 @@ pub use latch::CountdownLatch;
 pub use multi_lock::{MultiGuard, MultiLock};
 pub use mutex::{LockInfo, Mutex, MutexGuard, Waiter};
 pub use name::Name;
+pub use presence::Listing;
 pub use queue::{
-    ClaimInfo, DeadJob, Failed, Job, JobId, NewJob, Pushed, Queue, QueueCounts, QueueInfo, Waiting,
+    ClaimInfo, DeadJob, Failed, Job, JobId, NewJob, Pushed, Queue, QueueCounts, QueueInfo,
+    QueueView, Waiting,
 };
 pub use rate_limiter::RateLimiter;
 pub use run_once::RunOnce;
 pub use rw_lock::{ReadGuard, RwLock, WriteGuard};
 pub use semaphore::{Permit, PermitInfo, Semaphore, SemaphoreInfo};
-pub use service::{Instance, Instances, Registration, Service, Status};
+pub use service::{
+    HealthCheck, Instance, InstanceChange, InstanceChanges, Instances, Registration, Service,
+    Status,
+};
 pub use session::{LossReason, Lost, Session, SessionBuilder, SessionId, SessionState};
 pub use transactions::{Transaction, Transactions};

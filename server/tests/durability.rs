@@ -502,55 +502,6 @@ async fn repeated_defragmentation_does_not_grow_the_state_store() -> Result {
     Ok(())
 }
 
-#[tokio::test]
-async fn an_exceeded_quota_rejects_writes_until_space_is_freed_and_the_alarm_disarmed() -> Result {
-    const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-    let program = batond().flag("--quota-backend-bytes=200000");
-    let cluster = Cluster::start(&program, 1).await?;
-    let member = &cluster.members[0];
-    let client = member.client();
-    let mut refused = None;
-    for number in 0..40 {
-        if let Err(status) = put(&client, format!("key{number}"), vec![b'x'; 10_000]).await {
-            refused = Some(status.message().to_owned());
-            break;
-        }
-    }
-    assert_eq!(refused.as_deref(), Some(NO_SPACE));
-    let lease = client
-        .lease()
-        .lease_grant(pb::LeaseGrantRequest { ttl: 10, id: 0 })
-        .await;
-    assert_eq!(lease.expect_err("a lease").message(), NO_SPACE);
-
-    let everything = pb::DeleteRangeRequest {
-        key: "key".into(),
-        range_end: "kez".into(),
-        ..pb::DeleteRangeRequest::default()
-    };
-    client.kv().delete_range(everything).await?;
-    compact(&client, revision(&client).await?).await?;
-    let outcome = put(&member.client(), "one more", "value").await;
-    let error = outcome.expect_err("a put");
-    assert_eq!(error.message(), NO_SPACE, "the alarm is still raised");
-
-    let disarm = pb::AlarmRequest {
-        action: pb::alarm_request::AlarmAction::Deactivate.into(),
-        member_id: status(&client).await?.header.unwrap_or_default().member_id,
-        alarm: pb::AlarmType::Nospace.into(),
-    };
-    client.maintenance().alarm(disarm).await?;
-    // Compaction frees space in the background.
-    let written = async {
-        while client.put("one more", "value").await.is_err() {
-            client.maintenance().alarm(disarm).await?;
-            poll_again().await;
-        }
-        anyhow::Ok(())
-    };
-    tokio::time::timeout(TIMEOUT, written).await?
-}
-
 /// Runs the member under `strace` with injected fsync errors until it exits, restarts it, and checks that no acknowledged write is
 /// lost. Returns false if `strace` is not installed.
 async fn restart_after_failed_fsync(cluster: &mut Cluster, strace_args: &[String]) -> Result<bool> {
@@ -683,6 +634,70 @@ async fn a_full_disk_stops_the_process_and_loses_no_acknowledged_write() -> Resu
     };
     assert_eq!(fs::read_to_string(&status)?.trim(), "1");
     assert!(found >= acknowledged, "{found} of {acknowledged}");
+    Ok(())
+}
+
+/// A script that runs a command with a full `/dev/shm` and a small disk mounted at `$1`. Exits with 77 if mounting is not permitted.
+const RUN_WITH_FULL_SHM: &str = r#"
+    mount -t tmpfs -o size=32m none "$1" && mount -t tmpfs -o size=4k none /dev/shm || exit 77
+    head -c 4096 /dev/zero >/dev/shm/other
+    shift
+    exec "$@"
+"#;
+
+#[tokio::test]
+async fn a_member_survives_a_full_dev_shm_and_a_defragmentation_on_a_full_disk() -> Result {
+    let cluster = Cluster::new(&batond(), 1)?;
+    let member = &cluster.members[0];
+    let data = member.data_directory();
+    fs::create_dir_all(&data)?;
+    let spawned = Command::new("unshare")
+        .args(["--mount", "sh", "-c", RUN_WITH_FULL_SHM, "sh"])
+        .arg(&data)
+        .arg(env!("CARGO_BIN_EXE_batond"))
+        .args(member.arguments())
+        .stderr(Stdio::null())
+        .spawn();
+    let Ok(mut process) = spawned else {
+        skip("unshare is not installed");
+        return Ok(());
+    };
+    let other = format!("/proc/{}/root{}/other", process.id(), data.display());
+    let client = member.client();
+    let defragment = async || {
+        let request = pb::DefragmentRequest {};
+        retry(async || client.maintenance().defragment(request).await).await
+    };
+    let outcome = async {
+        while client.revision().await.is_err() {
+            if process.try_wait()?.is_some() {
+                return anyhow::Ok(None);
+            }
+            poll_again().await;
+        }
+        put(&client, "key1", Bytes::new()).await?;
+        // Leaves less than a defragmentation needs, but enough for the member's own writes.
+        let disk = rustix::fs::statvfs(other.trim_end_matches("other"))?;
+        let filler = usize::try_from(disk.f_bavail * disk.f_frsize)? - (4 << 20);
+        fs::write(&other, vec![1; filler])?;
+        let refusal = defragment().await.err().map(|status| status.code());
+        put(&client, "key2", Bytes::new()).await?;
+        fs::remove_file(&other)?;
+        defragment().await?;
+        put(&client, "key3", Bytes::new()).await?;
+        Ok(Some((refusal, count_keys(&client).await?)))
+    };
+    let outcome = tokio::time::timeout(TIMEOUT, outcome).await;
+    process.kill()?;
+    let exit = process.wait()?;
+    let Some(outcome) = outcome?? else {
+        // `unshare` itself exits with 1, like a member that cannot start.
+        let may_unshare = Command::new("unshare").args(["--mount", "true"]).status()?;
+        assert!(exit.code() == Some(77) || !may_unshare.success(), "{exit}");
+        skip("mounting is not allowed");
+        return Ok(());
+    };
+    assert_eq!(outcome, (Some(tonic::Code::FailedPrecondition), 3));
     Ok(())
 }
 

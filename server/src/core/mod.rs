@@ -1,18 +1,21 @@
 //! [`Core`], the handle through which services propose, read and query the cluster. Each group of operations has its own file.
 
 pub(crate) mod admission;
+mod defrag;
 mod leadership;
 mod members;
+pub(crate) mod overload;
 pub mod proposal;
 mod propose;
 mod read_barrier;
 pub(crate) mod read_index;
+mod reserve;
 pub(crate) mod scan;
 mod status;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use baton_proto::log::{self, Caller};
@@ -33,7 +36,7 @@ use crate::storage::compactor::ReadPins;
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::storage::state_digest::StateDigests;
 use crate::storage::state_hash::StateHashes;
-use crate::storage::{LiveRows, Snapshot, StateStore};
+use crate::storage::{Snapshot, StateStore};
 use crate::telemetry::metrics::RequestTimes;
 use crate::watch::{History, WatchHub};
 
@@ -58,6 +61,8 @@ pub struct Identity {
     pub election_timeout: Duration,
     /// Maximum size of an encoded command.
     pub request_bytes_max: usize,
+    /// Storage quota, or `None` for no limit.
+    pub quota_bytes: Option<u64>,
     /// The checks that this member runs before a membership change.
     pub member_rules: MemberRules,
 }
@@ -88,11 +93,14 @@ pub(crate) struct Shared {
     pub membership: Arc<Mutex<log::StoredMembership>>,
     /// The highest commit index seen so far.
     pub committed: AtomicU64,
+    /// Set when this member raises the `NOSPACE` alarm because of its quota.
+    pub has_raised_nospace: AtomicBool,
     pub rounds: ReadRounds,
     pub stopping: watch::Sender<bool>,
     pub ready: watch::Sender<bool>,
     pub compacted: watch::Receiver<i64>,
     pub request_times: RequestTimes,
+    pub overload: overload::Overload,
 }
 
 /// The handle on the cluster that all services share. Cloning is cheap.
@@ -209,29 +217,6 @@ impl Core {
         self.shared.ready.subscribe()
     }
 
-    /// Acquires the exclusive right to rewrite the state store. Returns `None` if a rewrite is in progress.
-    pub fn rewriting(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        self.shared.rewriting.try_lock().ok()
-    }
-
-    /// Defragments the state store: returns the space of removed rows to the file system.
-    ///
-    /// # Errors
-    /// If the state store fails.
-    pub async fn reclaim(&self) -> std::io::Result<()> {
-        let one = Arc::clone(&self.shared.rewriting).lock_owned().await;
-        // Rows are removed asynchronously, after the response, so wait for the flusher.
-        drop(self.shared.flusher.snapshot().await?);
-        let reclaimed = Arc::clone(&self.shared.store).reclaim();
-        // A separate task, so that the work continues if the caller is cancelled.
-        let reclaimed = tokio::spawn(async move {
-            let result = reclaimed.await;
-            drop(one);
-            result
-        });
-        reclaimed.await?
-    }
-
     /// Returns a consistent snapshot of the applied state, and the size of the key history in it.
     ///
     /// # Errors
@@ -248,20 +233,6 @@ impl Core {
     /// Waits while the flusher's backlog is large enough to stall the apply loop.
     pub async fn apply_backpressure(&self) {
         self.shared.flusher.room(BACKLOG_BYTES_MAX).await;
-    }
-
-    /// Rewrites the state store with only the `needed` rows, unless the state was replaced since `generation`. The caller must
-    /// hold the [`rewriting`](Self::rewriting) lock.
-    ///
-    /// # Errors
-    /// The rewrite failed. The store then keeps all its rows.
-    pub async fn retain_rows(&self, needed: LiveRows, generation: u64) -> std::io::Result<()> {
-        let flusher = &self.shared.flusher;
-        let Some(view) = flusher.begin_copy(generation).await? else {
-            return Ok(());
-        };
-        let copy = Arc::clone(&self.shared.store).copy(view, needed).await;
-        flusher.end_copy(copy).await
     }
 
     /// Queues the removal of rows that compaction made unreachable. Call it under the state's write lock.

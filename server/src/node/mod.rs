@@ -35,6 +35,8 @@ use crate::apply::lessor::{LeaseView, Lessor};
 use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::{Auth, AuthOptions};
 use crate::base::chaos::{Mutant, planted};
+use crate::base::new_cluster;
+use crate::core::overload::Overload;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::read_index::{ReadRounds, Rounds};
 use crate::core::{Core, Identity, Leadership, Shared};
@@ -201,7 +203,7 @@ impl Node {
             Arc::clone(&fatal),
         )
         .await?;
-        let run_timers = raft.clone().run_timers(peers.clone());
+        let run_timers = raft.clone().run(peers.clone());
         let (core, leadership, run_rounds) = core(
             identity,
             Arc::clone(&auth),
@@ -279,21 +281,26 @@ impl Node {
         core.shared.raft.recovered().await;
         core.wait_until_voter().await;
         loop {
+            if let Err(error) = core.read_barrier().await {
+                tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
+                continue;
+            }
+            let version = new_cluster::version_to_publish(&core.state().read(), &options.version);
             let published = {
                 let state = core.state().read();
                 let me = core.member_id();
                 state.members().get(&me).is_some_and(|m| {
                     m.name == options.name && m.client_ur_ls == options.client_urls
-                }) && state.member_version(me) == Some(&options.version)
+                }) && state.member_version(me) == Some(&version)
             };
-            if published && core.read_barrier().await.is_ok() {
+            if published {
                 break;
             }
             let publish = Publish {
                 member_id: core.member_id(),
                 name: options.name.clone(),
                 client_urls: options.client_urls.clone(),
-                version: options.version.clone(),
+                version,
             };
             if let Err(error) = core.propose(INTERNAL_CALLER, publish).await {
                 tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
@@ -437,6 +444,7 @@ fn apply_loop(
         hub: WatchHub::new(Arc::clone(&ring), revision),
         history: Arc::new(History::new(ring, Box::new(read_row))),
         wakes: Arc::default(),
+        lock_traffic: Arc::default(),
         waiters: Arc::new(PendingProposals::new(options.raft.seed << 24)),
         flusher,
         store: Arc::clone(store),
@@ -477,6 +485,7 @@ fn core(
         response_timeout: 2 * identity.election_timeout,
     });
     let shared = Shared {
+        overload: Overload::new(apply_loop.lock_traffic.clone(), identity.request_timeout),
         identity,
         // What the apply loop writes, the services read.
         state: apply_loop.state.clone(),
@@ -504,6 +513,7 @@ fn core(
         ready: watch::Sender::new(false),
         compacted,
         request_times: RequestTimes::default(),
+        has_raised_nospace: false.into(),
     };
     let shared = Arc::new(shared);
     (Core { shared }, leadership_sender, run_rounds)

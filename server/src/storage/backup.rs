@@ -173,6 +173,12 @@ impl<'a> Backup<'a> {
 
     /// Writes the buckets of [`Extensions`], omitting empty ones.
     fn write_extensions(&self, writer: &mut Writer<'_>) -> io::Result<()> {
+        if self.state.quotas().definitions().next().is_some() {
+            writer.bucket(bucket::QUOTAS)?;
+            for (number, quota) in (0_u64..).zip(self.state.quotas().definitions()) {
+                writer.row(&number.to_be_bytes(), &quota.encode_to_vec())?;
+            }
+        }
         if self.state.stored_responses().next().is_some() {
             writer.bucket(bucket::RESPONSES)?;
             for (number, response) in (0_u64..).zip(self.state.stored_responses()) {

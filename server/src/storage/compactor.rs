@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_state_machine::{CompactCursor, RowChange, State};
@@ -119,6 +120,7 @@ pub struct Compactor {
     removed: watch::Sender<i64>,
     /// The highest compaction revision that a caller has waited for.
     awaited: watch::Sender<i64>,
+    is_urgent: AtomicBool,
 }
 
 impl Compactor {
@@ -129,7 +131,13 @@ impl Compactor {
             pace,
             removed: watch::Sender::new(0),
             awaited: watch::Sender::new(0),
+            is_urgent: AtomicBool::new(false),
         }
+    }
+
+    /// Shortens the pause between batches while the quota or memory is running out.
+    pub fn set_urgent(&self, is_urgent: bool) {
+        self.is_urgent.store(is_urgent, Ordering::Relaxed);
     }
 
     /// Subscribes to the revision of the last compaction whose removal is complete.
@@ -215,7 +223,12 @@ impl Compactor {
                 }
                 histogram!("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds")
                     .record(millis(paused.elapsed()));
-                tokio::time::sleep(self.pace.rest).await;
+                let speedup = if self.is_urgent.load(Ordering::Relaxed) {
+                    10
+                } else {
+                    1
+                };
+                tokio::time::sleep(self.pace.rest / speedup).await;
             }
             histogram!("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds")
                 .record(millis(started.elapsed()));

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use baton_state_machine::{Arena, RowChange, Table};
 use bytes::Bytes;
@@ -47,6 +47,12 @@ const BATCH_ROWS: usize = 4096;
 /// Maximum number of cached file descriptors. Only a state of several gigabytes has more files, and opening one takes
 /// microseconds.
 const OPEN_FILES_MAX: usize = 32;
+/// Free space that a copy leaves for the live store and the WAL, because a write that fails there stops the member.
+const COPY_RESERVE_BYTES: u64 = 8 << 20;
+/// Bytes that a copy writes between two checks of the free space.
+const COPY_CHECK_BYTES: usize = 256 << 10;
+/// Interval at which a pending flush is polled.
+const FLUSH_POLL: Duration = Duration::from_millis(10);
 
 /// Returns the disk usage of the files below `dir`, excluding journals. Files that are deleted concurrently count as zero.
 ///
@@ -259,6 +265,18 @@ impl OpenDatabase {
         database.persist(PersistMode::SyncAll).map_err(to_io)
     }
 
+    /// Flushes the memtable of `table` and waits for it. fjall's `rotate_memtable_and_wait` waits forever if the flush fails.
+    #[allow(clippy::disallowed_methods)] // Real file system only, on a thread that may block.
+    fn flush(&self, table: &Keyspace) -> fjall::Result<()> {
+        table.rotate_memtable()?;
+        while table.tree.sealed_memtable_count() > 0 {
+            // Fails once fjall's worker has failed, which nothing else reveals.
+            self.database().persist(PersistMode::Buffer)?;
+            std::thread::sleep(FLUSH_POLL);
+        }
+        Ok(())
+    }
+
     /// Schedules a flush of each memtable that has reached its size limit, at most one per table at a time.
     ///
     /// fjall's own trigger queues another request with every batch until its worker responds. If that fills the queue, the worker
@@ -426,7 +444,11 @@ impl FjallStore {
     ) -> io::Result<OpenDatabase> {
         let open = {
             let _one = self.replacing.lock();
-            OpenDatabase::at(next_state(&self.dir)?).map_err(to_io)?
+            let path = next_state(&self.dir)?;
+            // A snapshot is retried, so on a full disk the leftovers would add up.
+            OpenDatabase::at(path.clone())
+                .inspect_err(|_| drop(fs::remove_dir_all(&path)))
+                .map_err(to_io)?
         };
         open.replaced.store(true, Ordering::Relaxed);
         ingest(&open, rows)?;
@@ -451,12 +473,22 @@ impl FjallStore {
         Ok(old)
     }
 
+    fn check_copy_reserve(&self) -> io::Result<()> {
+        if self.free_disk_bytes()? >= COPY_RESERVE_BYTES {
+            return Ok(());
+        }
+        let text = format!(
+            "not enough free disk space in {}: a copy of the live data must fit with {} MiB to spare",
+            self.dir.display(),
+            COPY_RESERVE_BYTES >> 20
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, text))
+    }
+
     fn compact(&self) -> io::Result<()> {
         let open = self.current();
         for table in open.tables() {
-            let compacted = table
-                .rotate_memtable_and_wait()
-                .and_then(|()| table.major_compact());
+            let compacted = open.flush(table).and_then(|()| table.major_compact());
             compacted
                 .map_err(to_io)
                 .inspect_err(|_| mark_sync_failed(&open.path))?;
@@ -464,8 +496,7 @@ impl FjallStore {
         // fjall deletes compacted files only when it flushes a memtable with later writes. An idle member might have none for a
         // long time, so force one.
         self.write(vec![no_op()])?;
-        let flushed = open.meta.rotate_memtable_and_wait();
-        flushed
+        open.flush(&open.meta)
             .map_err(to_io)
             .inspect_err(|_| mark_sync_failed(&open.path))
     }
@@ -529,7 +560,20 @@ impl StateStore for FjallStore {
         view: Arc<dyn Snapshot>,
         mut needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>> {
-        blocking(move || self.prepare(&mut needed.rows(&*view)))
+        blocking(move || {
+            self.check_copy_reserve()?;
+            let mut unchecked = 0;
+            let mut rows = needed.rows(&*view).map(|row| {
+                let (table, key, value) = row?;
+                unchecked += key.len() + value.len();
+                if unchecked >= COPY_CHECK_BYTES {
+                    unchecked = 0;
+                    self.check_copy_reserve()?;
+                }
+                Ok((table, key, value))
+            });
+            Arc::clone(&self).prepare(&mut rows)
+        })
     }
 
     /// Flushes all rows to table files, which are synced when written, and truncates the journal. Otherwise the next start would
@@ -537,15 +581,7 @@ impl StateStore for FjallStore {
     fn settle(&self) -> io::Result<()> {
         let open = self.current();
         for table in open.tables() {
-            table.rotate_memtable_and_wait().map_err(to_io)?;
-        }
-        // `rotate_memtable_and_wait` only waits for the memtable that it rotated itself.
-        if open
-            .tables()
-            .iter()
-            .any(|t| t.tree.sealed_memtable_count() > 0)
-        {
-            return Err(io::Error::other("memtables are still being flushed"));
+            open.flush(table).map_err(to_io)?;
         }
         let journal = open.path.join(newest_journal(&open.path)?);
         File::options().write(true).open(journal)?.set_len(0)
@@ -598,18 +634,27 @@ fn blocking<T: Send + 'static>(
 /// fjall issues about fifty sequential fsyncs to create a database, which takes half a minute on a stalled disk. The database is
 /// therefore created in memory, copied to disk, and synced in parallel.
 fn create_database(path: &Path) -> fjall::Result<()> {
-    let Ok(memory) = tempfile::tempdir_in(TMPFS) else {
-        // Let fjall create the database in place.
-        return Ok(());
+    let in_memory = || {
+        let memory = tempfile::tempdir_in(TMPFS)?;
+        drop(OpenDatabase::open_or_create(memory.path().join("state"))?);
+        fjall::Result::Ok(memory)
+    };
+    let memory = match in_memory() {
+        Ok(memory) => memory,
+        Err(error) => {
+            tracing::info!(%error, "cannot use {TMPFS}; creating the state store directly on disk");
+            return Ok(());
+        }
     };
     let made = memory.path().join("state");
-    drop(OpenDatabase::open_or_create(made.clone())?);
     let copy = path.with_extension("new");
     if copy.try_exists()? {
         fs::remove_dir_all(&copy)?;
     }
-    fs_util::copy(&made, &copy, |from, to| fs::copy(from, to).map(drop))?;
-    fs_util::sync(&copy)?;
+    // The empty journal is a sparse file of 64 MiB.
+    fs_util::copy(&made, &copy, fs_util::copy_sparse)
+        .and_then(|()| fs_util::sync(&copy))
+        .inspect_err(|_| drop(fs::remove_dir_all(&copy)))?;
     fs::rename(copy, path)?;
     path.parent().map_or(Ok(()), sync_dir)?;
     Ok(())
@@ -875,6 +920,9 @@ fn into_io(error: fjall::Error) -> Result<io::Error, String> {
             Ok(error)
         }
         fjall::Error::Locked => Ok(io::Error::other("it is in use by another process")),
+        fjall::Error::Poisoned => Ok(io::Error::other(
+            "an earlier write to its files failed; the server log has the cause",
+        )),
         error => Err(format!("{error:?}")),
     }
 }
@@ -886,7 +934,6 @@ fn to_io(error: fjall::Error) -> io::Error {
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
-    use std::time::Duration;
 
     use super::*;
 
@@ -920,6 +967,28 @@ mod tests {
             drop(store);
             let journal = path.join(newest_journal(&path).unwrap());
             assert_eq!(fs::metadata(journal).unwrap().len(), 0);
+        }
+    }
+
+    #[test]
+    fn a_failed_flush_ends_a_defragmentation_and_a_shutdown() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = FjallStore::open(dir.path()).unwrap();
+        store.write(vec![put(0)]).unwrap();
+        fs::remove_dir_all(store.current().rev.path().join("tables")).unwrap();
+        assert!(store.compact().is_err());
+        assert!(store.settle().is_err());
+    }
+
+    #[test]
+    fn an_empty_journal_occupies_little_disk_space() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("state");
+        create_database(&path).unwrap();
+        // Without a usable tmpfs, nothing is created yet.
+        if let Ok(journal) = newest_journal(&path) {
+            let blocks = fs::metadata(path.join(journal)).unwrap().blocks();
+            assert!(blocks * 512 < 1 << 20, "{blocks} blocks");
         }
     }
 

@@ -153,8 +153,9 @@ impl Flusher {
         self.queued.urgent.notify_one();
     }
 
-    /// Waits while more than `bytes_max` are unwritten.
+    /// Waits while more than `bytes_max` are unwritten, or less under a small memory limit.
     pub async fn room(&self, bytes_max: u64) {
+        let bytes_max = crate::base::memory::scaled(bytes_max);
         while self.queued.bytes.load(Ordering::Relaxed) > bytes_max {
             let drained = self.queued.drained.notified();
             if self.queued.bytes.load(Ordering::Relaxed) <= bytes_max {

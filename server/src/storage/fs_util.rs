@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
@@ -28,6 +28,24 @@ pub(super) fn copy(
         }
     }
     Ok(())
+}
+
+/// Copies a file, leaving holes in place of long runs of zeros.
+pub(super) fn copy_sparse(from: &Path, to: &Path) -> io::Result<()> {
+    const CHUNK_BYTES: usize = 64 << 10;
+    let (from, to) = (File::open(from)?, File::create(to)?);
+    let (mut buffer, zeros) = (vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]);
+    let mut offset = 0;
+    loop {
+        let len = from.read_at(&mut buffer, offset)?;
+        if len == 0 {
+            return to.set_len(offset);
+        }
+        if buffer[..len] != zeros[..len] {
+            to.write_all_at(&buffer[..len], offset)?;
+        }
+        offset += len as u64;
+    }
 }
 
 /// Syncs `dir` and everything below it. Restarts the walk if a file is renamed or removed concurrently.

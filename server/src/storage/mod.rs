@@ -51,7 +51,7 @@ pub const FAILED_DISK_HELP: &str = "No acknowledged write is lost. Repair the di
     restart this member";
 
 /// Returns whether `error` means that the disk is full or its quota is exceeded.
-fn out_of_space(error: &io::Error) -> bool {
+pub(crate) fn out_of_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

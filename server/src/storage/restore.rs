@@ -106,6 +106,9 @@ fn cluster(
         } = safeguards;
         restored.digest = format!("{}/{bump_counters}/{revoke_holds}", restored.digest);
     }
+    if !extensions.quotas.is_empty() {
+        restored.digest.push_str("/quotas");
+    }
     Bootstrap::restored(&restored).map_err(RestoreError::Cluster)
 }
 
@@ -197,6 +200,7 @@ fn replace(
         users: contents.users,
         roles: contents.roles,
         guards: contents.guards,
+        quotas: extensions.quotas,
         members: members.clone(),
     };
     let meta = beginning.rows_with(

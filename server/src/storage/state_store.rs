@@ -59,7 +59,7 @@ pub trait StateStore: Send + Sync + 'static {
         self: Arc<Self>,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<Replacement>;
-    /// [Stages](Self::prepare) a copy of the `needed` rows of `view`.
+    /// [Stages](Self::prepare) a copy of the `needed` rows of `view`. Gives up before the copy fills the disk.
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,

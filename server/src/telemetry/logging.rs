@@ -64,6 +64,7 @@ pub fn start(log: &Log) -> io::Result<Logging> {
     };
     tracing::subscriber::set_global_default(tracing_subscriber::registry().with(lines))
         .map_err(io::Error::other)?;
+    super::store_log::start();
     let at_panic = logging.clone();
     std::panic::set_hook(Box::new(move |panic| {
         tracing::error!(

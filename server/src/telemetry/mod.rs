@@ -2,3 +2,4 @@
 
 pub(crate) mod logging;
 pub mod metrics;
+mod store_log;

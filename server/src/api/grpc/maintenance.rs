@@ -143,7 +143,10 @@ impl pb::maintenance_server::Maintenance for Maintenance {
             Ok(()) => Ok(Response::new(pb::DefragmentResponse { header: None })),
             Err(error) => {
                 tracing::error!(%error, "defragmentation failed");
-                Err(RpcError::ReclaimFailed.into())
+                Err(match crate::storage::out_of_space(&error) {
+                    true => RpcError::ReclaimNeedsSpace.into(),
+                    false => RpcError::ReclaimFailed.into(),
+                })
             }
         }
     }

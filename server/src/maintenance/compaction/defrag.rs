@@ -17,6 +17,8 @@ const MERGED_BYTES_MAX: u64 = 4 << 30;
 /// Stagger between members. A merge takes a CPU core and much disk bandwidth, so the other members should keep serving at full
 /// speed.
 const STAGGER: Duration = Duration::from_secs(30);
+/// Minimum time between a failed attempt and the next one. An attempt may write as much as the disk has room for.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Defragments after each compaction if that is worthwhile. Runs until dropped.
 pub async fn run(core: &Core, compactor: &Compactor) {
@@ -31,18 +33,10 @@ pub async fn run(core: &Core, compactor: &Compactor) {
         if before > MERGED_BYTES_MAX || !is_mostly_unused(before, in_use.max(left_last_time)) {
             continue;
         }
-        // While a backup still reads removed rows, the merge rewrites them too before the old files are deleted.
-        if core.free_disk_bytes().is_ok_and(|free| free < before) {
-            tracing::warn!(
-                needed = before,
-                "skipping automatic defragmentation: not enough free disk space; run `batonctl defrag` to try anyway"
-            );
-            continue;
-        }
         if let Err(error) = core.reclaim().await {
-            // The output of a failed merge remains until the next start, so a retry could fill the disk.
-            tracing::warn!(%error, "automatic defragmentation failed; disabled until the next restart");
-            return;
+            tracing::warn!(%error, "automatic defragmentation failed; it will be retried after a later compaction");
+            tokio::time::sleep(RETRY_DELAY).await;
+            continue;
         }
         left_last_time = core.disk_bytes();
         tracing::info!(
