@@ -33,7 +33,7 @@ enum PreVoteResult {
 
 impl Raft {
     /// Runs the heartbeat and election timers until Raft shuts down.
-    pub async fn run_timers(self, peers: Peers) {
+    pub(super) async fn run_timers(self, peers: Peers) {
         let mut rng = SmallRng::seed_from_u64(self.seed ^ 0xc10c);
         let mut changed = self.inner.server_metrics();
         let mut ended = peers.ended();

@@ -7,6 +7,7 @@ mod committed;
 mod elections;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod log_limit;
 mod log_store;
 mod membership;
 mod network;
@@ -134,6 +135,8 @@ pub struct Raft {
     seed: u64,
     apply_loop: Arc<ApplyLoop>,
     log: WeakLog,
+    /// See [`log_limit`].
+    span_ends: tokio::sync::watch::Receiver<u64>,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
 
@@ -188,10 +191,12 @@ impl Raft {
         let heartbeat_interval = options.heartbeat_interval;
         let timers = Timers::new(heartbeat_interval, options.election_timeout);
         let sending = Arc::default();
+        let (spans, span_ends) = log_limit::Spans::new();
         let state_machine = StateMachine {
             apply_loop: Arc::clone(&apply_loop),
             sending: Arc::clone(&sending),
             postponed_since: None,
+            spans,
             fatal: Arc::clone(&fatal),
         };
         let network = Network {
@@ -219,8 +224,18 @@ impl Raft {
             seed,
             apply_loop,
             log: weak_log,
+            span_ends,
             fatal,
         })
+    }
+
+    /// Runs the timers and bounds the size of the log, until Raft shuts down.
+    pub async fn run(self, peers: Peers) {
+        tokio::select! {
+            biased;
+            () = self.clone().run_timers(peers) => {}
+            () = log_limit::run(&self.inner, self.span_ends.clone()) => {}
+        }
     }
 
     /// Reports a fatal error, which stops this member.

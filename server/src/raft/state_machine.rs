@@ -9,6 +9,7 @@ use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::RwLock;
 
+use super::log_limit::Spans;
 use super::snapshot::{Snapshot, SnapshotData};
 use super::types::{
     EncodedCommand, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id, log_id_to_proto,
@@ -33,6 +34,7 @@ pub struct StateMachine {
     pub sending: Arc<RwLock<()>>,
     /// Bytes of commands applied since a due snapshot was postponed.
     pub postponed_since: Option<u64>,
+    pub(super) spans: Spans,
     /// Called with the reason when this member must stop.
     pub fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
@@ -79,18 +81,16 @@ impl StateMachine {
             let mut applying = Vec::with_capacity(batch.len());
             let mut responders = Vec::new();
             let is_full = batch.len() == BATCH_ENTRIES_MAX;
+            let (mut command_bytes, mut last_index) = (0, 0);
             for item in batch {
                 let (entry, responder) = item?;
                 responders.extend(responder);
-                if let (Some(grown), EntryPayload::Normal(EncodedCommand(bytes))) =
-                    (&mut self.postponed_since, &entry.payload)
-                {
-                    *grown += bytes.len() as u64;
-                }
                 let id = log_id_to_proto(entry.log_id);
+                last_index = id.index;
                 let payload = match entry.payload {
                     EntryPayload::Blank => Payload::Blank,
                     EntryPayload::Normal(EncodedCommand(bytes)) => {
+                        command_bytes += bytes.len() as u64;
                         Payload::Command(feature_level::decode(id.index, bytes)?)
                     }
                     EntryPayload::Membership(m) => Payload::Membership(membership_to_proto(&m)),
@@ -102,6 +102,11 @@ impl StateMachine {
             for responder in responders {
                 responder.send(());
             }
+            if let Some(grown) = &mut self.postponed_since {
+                *grown += command_bytes;
+            }
+            let state_bytes = || self.apply_loop.state.read().size_bytes();
+            self.spans.record(command_bytes, last_index, state_bytes);
             if is_full {
                 // Yield, so that a long backlog does not delay heartbeats.
                 tokio::task::yield_now().await;

@@ -1,0 +1,77 @@
+//! Bounds the Raft log in bytes. `--snapshot-count` and `--snapshot-catchup-entries` bound only its number of entries, which with
+//! large entries allows a log many times the size of the quota.
+//!
+//! The applied entries are divided into spans. At the end of each span the member takes a snapshot and purges the span before it,
+//! so the log holds between one and two spans. A span is at least as large as the state: a member that lags by more is cheaper to
+//! serve with a snapshot.
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::storage::RaftStateMachine;
+use tokio::sync::watch;
+
+use super::types::TypeConfig;
+
+/// Minimum size of a span.
+const SPAN_BYTES_MIN: u64 = 64 << 20;
+
+/// Divides the applied entries into spans.
+pub(super) struct Spans {
+    /// Bytes of commands in the current span.
+    bytes: u64,
+    /// Index of the last entry of the last complete span.
+    end: watch::Sender<u64>,
+}
+
+impl Spans {
+    /// Returns the first span, and a receiver for the index at which each span ends.
+    pub(super) fn new() -> (Self, watch::Receiver<u64>) {
+        let (end, ends) = watch::channel(0);
+        (Self { bytes: 0, end }, ends)
+    }
+
+    /// Records that `bytes` of commands were applied, up to the entry `index`.
+    pub(super) fn record(&mut self, bytes: u64, index: u64, state_bytes: impl FnOnce() -> u64) {
+        self.bytes += bytes;
+        if self.bytes >= SPAN_BYTES_MIN && self.bytes >= state_bytes() {
+            self.bytes = 0;
+            self.end.send_replace(index);
+        }
+    }
+}
+
+/// Takes a snapshot and purges the log at the end of each span, until Raft shuts down.
+pub(super) async fn run<S: RaftStateMachine<TypeConfig>>(
+    raft: &openraft::Raft<TypeConfig, S>,
+    mut ends: watch::Receiver<u64>,
+) {
+    let mut previous = None;
+    while ends.changed().await.is_ok() {
+        let end = *ends.borrow_and_update();
+        // The snapshot is older than the previous span if it was postponed.
+        let snapshot = raft.data_metrics().borrow_watched().snapshot;
+        if let (Some(previous), Some(snapshot)) = (previous.replace(end), snapshot) {
+            let _ = raft.trigger().purge_log(snapshot.index.min(previous)).await;
+        }
+        let _ = raft.trigger().snapshot().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_is_at_least_as_large_as_the_minimum_and_the_state() {
+        let (mut spans, ends) = Spans::new();
+        let mut end_after = |index, state_bytes| {
+            spans.record(SPAN_BYTES_MIN / 2, index, || state_bytes);
+            *ends.borrow()
+        };
+        assert_eq!([1, 2].map(|index| end_after(index, 0)), [0, 2]);
+        let large = 2 * SPAN_BYTES_MIN;
+        assert_eq!(
+            [3, 4, 5, 6].map(|index| end_after(index, large)),
+            [2, 2, 2, 6]
+        );
+    }
+}
