@@ -9,6 +9,8 @@ use serde_path_to_error::{Segment, Track};
 use tonic::Status;
 use tonic::codec::{self, DecodeBuf, EncodeBuf};
 
+use super::field_error;
+
 const READING: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
 const WRITING: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 
@@ -20,13 +22,16 @@ pub(super) fn parse(text: &[u8], kind: MessageDescriptor) -> Result<DynamicMessa
     let mut json = Deserializer::from_slice(text);
     let mut track = Track::new();
     let json = serde_path_to_error::Deserializer::new(&mut json, &mut track);
-    let message = DynamicMessage::deserialize_with_options(kind, json, &READING);
+    let message = DynamicMessage::deserialize_with_options(kind.clone(), json, &READING);
     message.map_err(|error| {
         let path = track.path();
         // An error before the first field has no field path.
         let is_in_field = path.iter().any(|part| !matches!(part, Segment::Unknown));
         Status::invalid_argument(match is_in_field {
-            true => format!("{path}: {error}"),
+            true => {
+                let reason = field_error::explain(text, kind, &path);
+                format!("{path}: {}", reason.unwrap_or_else(|| error.to_string()))
+            }
             false => format!("invalid JSON request: {error}"),
         })
     })

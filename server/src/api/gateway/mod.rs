@@ -4,6 +4,7 @@
 //! authorized, measured and handled like a remote one; only the message encoding differs.
 
 mod error;
+mod field_error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod json;

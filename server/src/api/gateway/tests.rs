@@ -77,6 +77,36 @@ fn arbitrary_input_is_parsed_or_rejected() {
 }
 
 #[test]
+fn a_parse_error_names_the_value_and_what_the_field_accepts() {
+    let refused = |path: &str, text: &str| {
+        let error = json::parse(text.as_bytes(), methods()[path].input()).unwrap_err();
+        error.message().to_owned()
+    };
+    for (name, value) in [
+        ("ttl_ms", "4294967296"),
+        ("ttlMs", "-1"),
+        ("ttl_ms", "1.5"),
+        ("ttl_ms", r#""10s""#),
+    ] {
+        assert_eq!(
+            refused("/v1/hold", &format!(r#"{{"{name}":{value}}}"#)),
+            format!("{name}: invalid value {value}: expected an integer from 0 to 4294967295")
+        );
+    }
+    assert_eq!(
+        refused("/v1/hold", r#"{"also":"b"}"#),
+        r#"also: invalid value "b": expected an array"#
+    );
+    assert_eq!(
+        refused(
+            "/v3/kv/txn",
+            r#"{"success":[{"request_range":{"sort_order":"UP"}}]}"#
+        ),
+        r#"success[0].request_range.sort_order: invalid value "UP": expected one of NONE, ASCEND, DESCEND"#
+    );
+}
+
+#[test]
 fn a_parse_error_names_the_field() {
     let txn = methods()["/v3/kv/txn"].input();
     let refused = |text: &str| {

@@ -1,0 +1,66 @@
+//! Explains why a field of a JSON request has an invalid value, in terms of the values that the field accepts.
+
+use std::fmt::Display;
+
+use prost_reflect::{Kind, MessageDescriptor};
+use serde::Deserialize;
+use serde_json::{Deserializer, Value};
+use serde_path_to_error::{Path, Segment};
+
+/// Maximum number of characters of the invalid value that an error quotes.
+const QUOTED_MAX: usize = 64;
+
+/// Describes the value at `path` in the request `text`, and what was expected instead. Returns `None` where the parser's own
+/// error is more precise.
+pub(super) fn explain(text: &[u8], request: MessageDescriptor, path: &Path) -> Option<String> {
+    let json = Value::deserialize(&mut Deserializer::from_slice(text)).ok()?;
+    let (mut value, mut kind, mut is_list) = (&json, Kind::Message(request), false);
+    for segment in path {
+        match segment {
+            Segment::Seq { index } => (value, is_list) = (value.get(index)?, false),
+            Segment::Map { key } => {
+                let message = kind.as_message()?;
+                let field = match message.is_map_entry() {
+                    true => message.map_entry_value_field(),
+                    false => message
+                        .get_field_by_name(key)
+                        .or_else(|| message.get_field_by_json_name(key))?,
+                };
+                (value, kind, is_list) = (value.get(key)?, field.kind(), field.is_list());
+            }
+            Segment::Enum { .. } | Segment::Unknown => return None,
+        }
+    }
+    let expected = match kind {
+        _ if is_list => "an array".to_owned(),
+        Kind::Message(_) if value.is_object() => return None,
+        Kind::Bytes if value.is_string() => return None,
+        kind => accepted(&kind),
+    };
+    let mut quoted = value.to_string();
+    if let Some((end, _)) = quoted.char_indices().nth(QUOTED_MAX) {
+        quoted.replace_range(end.., "...");
+    }
+    Some(format!("invalid value {quoted}: expected {expected}"))
+}
+
+fn accepted(kind: &Kind) -> String {
+    fn integer(min: impl Display, max: impl Display) -> String {
+        format!("an integer from {min} to {max}")
+    }
+    match kind {
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => integer(i32::MIN, i32::MAX),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => integer(i64::MIN, i64::MAX),
+        Kind::Uint32 | Kind::Fixed32 => integer(0, u32::MAX),
+        Kind::Uint64 | Kind::Fixed64 => integer(0, u64::MAX),
+        Kind::Double | Kind::Float => "a number".to_owned(),
+        Kind::Bool => "true or false".to_owned(),
+        Kind::String => "a string".to_owned(),
+        Kind::Bytes => "a base64-encoded string".to_owned(),
+        Kind::Message(_) => "an object".to_owned(),
+        Kind::Enum(values) => {
+            let names: Vec<_> = values.values().map(|v| v.name().to_owned()).collect();
+            format!("one of {}", names.join(", "))
+        }
+    }
+}
