@@ -153,6 +153,37 @@ async fn a_background_job_without_a_command_exits_on_sigint_and_sigterm() {
 }
 
 #[tokio::test]
+async fn lock_list_skips_reserved_keys_and_finds_the_locks_around_them() {
+    let server = Server::start().await;
+    let client = baton_client::Client::new([&server.address]).unwrap();
+    // More than one page.
+    for batch in 0..11 {
+        let key = |number| format!("baton.recipes/queue/q/{batch}/{number}");
+        let puts = (0..100).map(|number| baton_client::Put::new(key(number), ""));
+        let txn = puts.fold(baton_client::Txn::new(), baton_client::Txn::then);
+        client.txn(txn).await.unwrap();
+    }
+    let mut holders = ["a", "z"].map(|name| Background::start(&server.address, &["lock", name]));
+    for holder in &mut holders {
+        holder.line().await;
+    }
+    for (prefix, expected) in [
+        ("", "az"),
+        ("z", "z"),
+        ("baton", ""),
+        ("baton.recipes/", ""),
+    ] {
+        let listed = server
+            .ok(format!("-w json lock list {prefix}").trim())
+            .await
+            .out;
+        let names = listed.split(r#""name":""#).skip(1);
+        let names: String = names.map(|rest| &rest[..1]).collect();
+        assert_eq!(names, expected, "{listed}");
+    }
+}
+
+#[tokio::test]
 async fn a_lock_named_like_a_subcommand_can_follow_a_double_dash() {
     let server = Server::start().await;
     let mut running = Background::start(&server.address, &["lock", "--", "list"]);

@@ -10,6 +10,7 @@ use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 use tokio::sync::Mutex;
 
+use crate::contention::Contention;
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::task::run_detached;
@@ -115,8 +116,8 @@ impl Inner {
         let _turn = self.turn.lock().await;
         let session = self.session.shared();
         let read = || session.client.get(Get::key(&self.key));
-        let response = session.retry("read counter", read).await?;
-        let mut found = response.kvs.into_iter().next();
+        let mut contention = Contention::new();
+        let mut found = session.retry("read counter", read).await?.kvs.pop();
         loop {
             let added = counter::add(&self.key, found.as_ref(), much);
             let (sum, request) = added.map_err(|error| self.invalid(error, much))?;
@@ -126,6 +127,9 @@ impl Inner {
             match self.lanes.run(session, txn, false).await? {
                 TxnOutcome::Done(_) => return Ok(sum),
                 TxnOutcome::NotDone(response) => found = pairs(&response, 0).first().cloned(),
+            }
+            if contention.back_off().await {
+                found = session.retry("read counter", read).await?.kvs.pop();
             }
         }
     }

@@ -13,6 +13,9 @@ use crate::response::reads;
 
 /// Maximum number of concurrent reads of single labels.
 const CONCURRENT_READS: usize = 16;
+/// Maximum number of labels to read one by one. Listing the labels takes a single request, but its cost grows with the number of
+/// sessions in the whole cluster.
+const SINGLE_READS_MAX: usize = 256;
 
 /// Labels by lease ID.
 pub(crate) struct Labels(BTreeMap<i64, Bytes>);
@@ -20,28 +23,22 @@ pub(crate) struct Labels(BTreeMap<i64, Bytes>);
 impl Labels {
     /// Runs a read-only transaction, and returns its response with the labels of the sessions whose keys it found.
     ///
-    /// A user who may not list all sessions gets the labels that it may read, one by one.
+    /// The labels are read afterwards, so a session that has just ended has none. A user who may not list all sessions gets the
+    /// labels that it may read.
     pub(crate) async fn read_with(
         client: &Client,
         txn: Txn,
     ) -> Result<(pb::TxnResponse, Self), Error> {
-        match client
-            .txn(txn.clone().then(Get::prefix(keys::SESSIONS)))
-            .await
-        {
-            Ok(mut response) => {
-                let last = pb::TxnResponse {
-                    responses: response.responses.pop().into_iter().collect(),
-                    ..pb::TxnResponse::default()
-                };
-                return Ok((response, Self::of(reads(last).flatten())));
-            }
-            Err(error) if is_denied(&error) => {}
-            Err(error) => return Err(error.into()),
-        }
         let response = client.txn(txn).await?;
         let found = reads(response.clone()).flatten();
         let leases: BTreeSet<_> = found.map(|pair| pair.lease).filter(|id| *id != 0).collect();
+        if leases.len() > SINGLE_READS_MAX {
+            match client.get(Get::prefix(keys::SESSIONS)).await {
+                Ok(sessions) => return Ok((response, Self::of(sessions.kvs))),
+                Err(error) if is_denied(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
         let read = |lease| client.get(keys::session(lease));
         let mut results = stream::iter(leases)
             .map(read)

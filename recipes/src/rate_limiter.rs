@@ -10,6 +10,7 @@ use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 
 use crate::Error;
+use crate::contention::Contention;
 use crate::retry::{Backoff, is_transient};
 use crate::wall_clock::now;
 
@@ -109,7 +110,7 @@ impl RateLimiter {
             )));
         }
         let _turn = self.turn.lock().await;
-        let mut backoff = Backoff::new();
+        let (mut backoff, mut contention) = (Backoff::new(), Contention::new());
         // `None` until the key has been read.
         let mut found: Option<Vec<KeyValue>> = None;
         loop {
@@ -131,7 +132,10 @@ impl RateLimiter {
                 }
             };
             match response {
-                Ok(kvs) => found = Some(kvs),
+                Ok(kvs) => {
+                    let is_outdated = found.is_some() && contention.back_off().await;
+                    found = (!is_outdated).then_some(kvs);
+                }
                 // A reservation whose response was lost is forfeited, which errs on the side of a lower rate.
                 Err(error) if is_transient(&error) || error.outcome() == Outcome::Unknown => {
                     let key = &*String::from_utf8_lossy(&self.key);

@@ -9,7 +9,10 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::ask_to_release_request::Of;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_recipes::{LockInfo, Token, Waiter};
+use baton_recipes_core::RESERVED;
+use baton_recipes_core::txn::prefix_end;
 use clap::{Args, Subcommand};
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::hold::blockers::describe_waiter;
 use super::hold::{Holding, Wording};
@@ -398,38 +401,40 @@ impl Row {
     }
 }
 
-async fn list(context: &Context, prefix: &str) -> Result<()> {
-    let mut locks = BTreeSet::new();
-    let whole = Get::prefix(prefix);
-    let (mut from, end) = (whole.request.key.clone(), whole.request.range_end.clone());
-    let mut revision = 0;
+/// Returns the names of the locks and elections that have a key under `prefix`.
+async fn names_under(context: &Context, prefix: &str) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    let whole = Get::prefix(prefix).request;
+    let (mut from, end) = (whole.key, whole.range_end);
+    // The pages do not pin a revision, because the server would have to count the remaining keys one by one for each.
     loop {
-        let page = Get::range(&from, &end).revision(revision).limit(PAGE);
+        let page = Get::range(&from, &end).limit(PAGE);
         let found = context.client.get(page).await?;
-        revision = found
-            .header
-            .map_or(0, |header| header.revision)
-            .max(revision);
-        locks.extend(found.kvs.iter().filter_map(name_of).map(str::to_owned));
+        names.extend(found.kvs.iter().filter_map(name_of).map(str::to_owned));
         let Some(last) = found.kvs.last().filter(|_| found.more) else {
-            break;
+            return Ok(names);
         };
-        let mut next = last.key.to_vec();
-        next.push(0);
-        from = next.into();
+        // Jobs and other recipes' keys are reserved, and no lock is among them.
+        from = match last.key.starts_with(RESERVED.as_bytes()) {
+            true if prefix.starts_with(RESERVED) => return Ok(names),
+            true => prefix_end(RESERVED.as_bytes()),
+            false => [&last.key[..], b"\0"].concat().into(),
+        };
     }
-    let mut rows = Vec::new();
-    for name in &locks {
-        let info = LockInfo::read(&context.client, &name.into()).await?;
-        if let Some(holder) = &info.holder {
-            rows.push((
-                name.clone(),
-                holder.clone(),
-                time_left(context, holder).await,
-                info.waiters.len(),
-            ));
-        }
-    }
+}
+
+async fn list(context: &Context, prefix: &str) -> Result<()> {
+    let read = |name: String| async move {
+        let info = LockInfo::read(&context.client, &name.as_str().into()).await?;
+        let Some(holder) = info.holder else {
+            return Ok::<_, Failure>(None);
+        };
+        let ttl = time_left(context, &holder).await;
+        Ok(Some((name, holder, ttl, info.waiters.len())))
+    };
+    let reads = stream::iter(names_under(context, prefix).await?).map(read);
+    let rows: Vec<_> = reads.buffered(CONCURRENT_READS).try_collect().await?;
+    let rows: Vec<_> = rows.into_iter().flatten().collect();
     if context.output.is_json() {
         return json_line(|json| {
             json.array(&rows, |json, (name, holder, ttl, waiting)| {
@@ -474,3 +479,5 @@ async fn list(context: &Context, prefix: &str) -> Result<()> {
 
 /// Number of keys per range request.
 const PAGE: i64 = 1000;
+/// Maximum number of locks that `lock list` reads concurrently.
+const CONCURRENT_READS: usize = 16;

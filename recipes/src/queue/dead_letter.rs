@@ -7,13 +7,18 @@ use baton_client::pb::TxnRequest;
 use baton_client::{Get, Txn};
 use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive};
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::handle::Queue;
 use super::id::JobId;
+use super::view::{QueueView, job_id};
 use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::task::run_detached;
 use crate::wall_clock::system_time;
+
+/// Maximum number of concurrent reads of payloads.
+const CONCURRENT_READS: usize = 16;
 
 /// A dead-lettered job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,16 +48,34 @@ impl Queue {
         after: Option<&JobId>,
         most: usize,
     ) -> Result<Vec<DeadJob>, Error> {
-        let (keys, client) = (&self.inner.keys, self.inner.session.client());
+        self.view().dead_jobs(after, most).await
+    }
+}
+
+impl QueueView {
+    /// See [`Queue::dead_jobs`].
+    ///
+    /// # Errors
+    /// A read failed.
+    pub async fn dead_jobs(
+        &self,
+        after: Option<&JobId>,
+        most: usize,
+    ) -> Result<Vec<DeadJob>, Error> {
+        let (keys, client) = (&self.keys, &self.client);
         let request = dead_letters(keys, after.map(JobId::as_str), most.max(1));
         let entries = client.get(Get { request }).await?.kvs;
         let mut dead = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let id = self.inner.job_id(&entry.key)?;
-            // One read per payload, because together they may exceed the response size limit.
+        // One read per payload, because together they may exceed the response size limit.
+        let read = |entry: KeyValue| async move {
+            let id = job_id(keys, &entry.key)?;
             let body = Get::key(keys.path(Dir::Body, id.as_str()));
+            Ok::<_, Error>((id, entry, client.get(body).await?.kvs.pop()))
+        };
+        let mut jobs = stream::iter(entries).map(read).buffered(CONCURRENT_READS);
+        while let Some((id, entry, body)) = jobs.try_next().await? {
             // The job may have left the queue since the first read.
-            let Some(body) = client.get(body).await?.kvs.pop() else {
+            let Some(body) = body else {
                 continue;
             };
             let metadata = JobMetadata::decode(&entry.value);
@@ -67,7 +90,9 @@ impl Queue {
         }
         Ok(dead)
     }
+}
 
+impl Queue {
     /// Requeues dead jobs at the tail of their priority or group, resets their attempt counts, and returns how many were
     /// requeued. A job stays dead if another job now has its [key](crate::NewJob::key).
     ///

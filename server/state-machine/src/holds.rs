@@ -20,6 +20,8 @@ pub(crate) struct Holds {
     finished: BTreeMap<u64, StoredHold>,
     /// Current holds and their numbers, by lock name.
     active: BTreeMap<Bytes, (u64, StoredHold)>,
+    /// Lock names of the current holds, by number.
+    active_locks: BTreeMap<u64, Bytes>,
     /// Number of the most recent hold.
     last: u64,
 }
@@ -34,14 +36,13 @@ impl Holds {
     }
 
     pub fn after(&self, after: u64) -> impl Iterator<Item = (u64, &StoredHold)> {
-        let mut active: BTreeMap<u64, &StoredHold> = BTreeMap::new();
-        let all = self.active.values();
-        active.extend(
-            all.filter(|(number, _)| *number > after)
-                .map(|(number, hold)| (*number, hold)),
-        );
-        let mut finished = self.finished.range(after.saturating_add(1)..).peekable();
-        let mut active = active.into_iter().peekable();
+        let numbers = after.saturating_add(1)..;
+        let mut finished = self.finished.range(numbers.clone()).peekable();
+        let active = self.active_locks.range(numbers);
+        let mut active = active
+            .filter_map(|(_, lock)| self.active.get(lock))
+            .map(|(number, hold)| (*number, hold))
+            .peekable();
         std::iter::from_fn(move || match (finished.peek(), active.peek()) {
             (Some((finished_number, _)), Some((active_number, _)))
                 if active_number < finished_number =>
@@ -57,6 +58,7 @@ impl Holds {
     pub fn restore(&mut self, number: u64, hold: StoredHold) {
         self.last = self.last.max(number);
         if hold.end() == End::None {
+            self.active_locks.insert(number, hold.lock.clone());
             self.active.insert(hold.lock.clone(), (number, hold));
         } else {
             self.finished.insert(number, hold);
@@ -92,6 +94,7 @@ impl Holds {
 
     pub fn end(&mut self, lock: &Bytes, end: End, time: u64, changes: &mut Changes) {
         if let Some((number, mut hold)) = self.active.remove(lock) {
+            self.active_locks.remove(&number);
             // The two times may come from different members' clocks.
             hold.until = time.max(hold.from);
             hold.set_end(end);
@@ -104,6 +107,7 @@ impl Holds {
     pub fn begin(&mut self, hold: StoredHold, changes: &mut Changes) {
         self.last += 1;
         changes.rows.push(rows::hold(self.last, Some(&hold)));
+        self.active_locks.insert(self.last, hold.lock.clone());
         let replaced = self.active.insert(hold.lock.clone(), (self.last, hold));
         assert!(
             replaced.is_none(),

@@ -39,6 +39,23 @@ fn a_limit_does_not_affect_the_count() {
 }
 
 #[test]
+fn a_page_counts_the_remaining_keys_without_visiting_them() {
+    let mut world = World::new();
+    for number in 0..1000 {
+        world.apply(put(&format!("k{number:03}"), ""));
+    }
+    for (from, to, count) in [("k100", "k900", 800), ("k999", "l", 1), ("k5", "k4", 0)] {
+        let page = RangeRequest {
+            limit: 10,
+            ..range(from, to)
+        };
+        let mut scan = world.state.begin_range(&page).unwrap();
+        assert!(scan.step(&world.state, 20));
+        assert_eq!(totals(&world, page).2, count);
+    }
+}
+
+#[test]
 fn a_non_positive_limit_is_unlimited_and_the_maximum_does_not_overflow() {
     let world = five_keys();
     for limit in [0, -1, i64::MIN, i64::MAX] {
