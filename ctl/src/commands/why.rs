@@ -107,6 +107,12 @@ impl Why {
         for wait in &response.waits {
             line(waits(wait));
         }
+        if response.incomplete {
+            line(
+                "The wait-for graph is too large to search, so there may be an undetected deadlock"
+                    .to_owned(),
+            );
+        }
         if !response.deadlock.is_empty() {
             line(
                 "Deadlock: these wait for each other for ever. End one of them, or have it release what it holds:"
@@ -143,6 +149,9 @@ impl Why {
                             json.field("behind").text(&hex(wait.behind));
                         });
                     });
+                }
+                if response.incomplete {
+                    json.field("incomplete").plain(true);
                 }
             });
         })

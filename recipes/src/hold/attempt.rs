@@ -77,8 +77,10 @@ impl Attempt {
             }
         };
         if self.entry != Entry::Wait && progress.step != Step::Hold {
-            let _ = reply.send(Ok(None));
+            // Leave first, or the key could block the caller's next try.
             let _ = waiter.leave(Some(progress.token)).await;
+            drop(turns);
+            let _ = reply.send(Ok(None));
             return;
         }
         if let Some(callback) = self.on_enqueued

@@ -83,6 +83,13 @@ pub(super) fn decide(
     })
 }
 
+/// Sums the permits of the older keys in the results of a semaphore's [`reads`].
+pub(super) fn permits_taken(results: &[Vec<KeyValue>]) -> u64 {
+    let older = results.get(1).into_iter().flatten();
+    let permits = older.map(|pair| semaphore::client_permits_of(&pair.key));
+    permits.map(u64::from).sum()
+}
+
 /// Returns the condition under which a new waiter for a lock acquires at once.
 pub(super) fn if_free(position: &Position) -> Option<Compare> {
     let compare = txn::if_empty(blocking_range(position)?);

@@ -120,10 +120,11 @@ impl Waiter {
     ) -> Result<Progress, EnterError> {
         let mut lost = self.shared.lost();
         let mut backoff = Backoff::new();
+        let mut conflicts = 0;
         loop {
             let conditions = match entry {
                 Entry::Wait => Vec::new(),
-                Entry::IfFree => self.if_free().await?,
+                Entry::IfFree => self.if_free(conflicts).await?,
                 Entry::If(conditions) => conditions.clone(),
             };
             let expected = self.shared.marker();
@@ -141,9 +142,14 @@ impl Waiter {
                     let entered = self.entered(response);
                     self.has_unknown_create |= entered.is_err();
                     let mut progress = entered?;
-                    if *entry != Entry::Wait {
+                    if *entry != Entry::Wait && !self.is_semaphore() {
                         // The conditions imply that it holds, even if the session has older keys in the queue.
                         progress.step = Step::Hold;
+                    }
+                    while *entry != Entry::Wait && progress.step == Step::Reread {
+                        let refreshed = self.refresh(&mut progress, None).await;
+                        self.has_unknown_create |= refreshed.is_err();
+                        refreshed?;
                     }
                     return Ok(progress);
                 }
@@ -170,6 +176,7 @@ impl Waiter {
                     let marker = marker.map_or(0, |marker| marker.mod_revision);
                     if *entry != Entry::Wait && marker == expected {
                         if *entry == Entry::IfFree && self.is_semaphore() && is_wanted() {
+                            conflicts += 1;
                             continue;
                         }
                         return Err(EnterError::Taken);
@@ -235,8 +242,9 @@ impl Waiter {
         self.positions.iter().any(|it| it.request().is_some())
     }
 
-    /// Returns conditions under which the waiter acquires at once. For a semaphore this takes a read.
-    async fn if_free(&mut self) -> Result<Vec<Compare>, EnterError> {
+    /// Returns conditions under which the waiter acquires at once. For a semaphore this takes a read, and the conditions only make
+    /// it likely: see [`semaphore::Request::if_room`].
+    async fn if_free(&mut self, conflicts: u32) -> Result<Vec<Compare>, EnterError> {
         let mut conditions: Vec<_> = self.positions.iter().filter_map(step::if_free).collect();
         while self.is_semaphore() {
             let reads_now = self
@@ -246,16 +254,19 @@ impl Waiter {
             let txn = reads_now.fold(Txn::new(), Txn::then);
             let response = self.shared.client.txn(txn).await.map_err(Error::from)?;
             let seen = revision(response.header.as_ref());
-            match self.decide(&mut reads(response))? {
+            let results: Vec<_> = reads(response).collect();
+            let taken = step::permits_taken(&results);
+            match self.decide(&mut results.into_iter())? {
                 Step::Hold => {}
                 Step::Reread => continue,
                 Step::TooMany(request) => return Err(too_many(request).into()),
                 Step::Watch(_) | Step::Gone => return Err(EnterError::Taken),
             }
-            for position in self.positions.iter().filter(|it| it.request().is_some()) {
-                let compare = semaphore::if_unchanged(&position.name(), seen);
-                conditions.push(Compare { compare });
-            }
+            let if_room = self.positions.iter().filter_map(|position| {
+                let request = position.request()?;
+                request.if_room(&position.name(), taken, seen, conflicts)
+            });
+            conditions.extend(if_room.map(|compare| Compare { compare }));
             break;
         }
         Ok(conditions)
@@ -446,7 +457,10 @@ impl Waiter {
     async fn next_change(&mut self, watch: Watch, progress: &Progress) -> Result<i64, WatchError> {
         let from = progress.seen + 1;
         let client = self.shared.client.clone();
-        let (others, own) = tokio::join!(client.watch(watch.from(from)), self.own_watches(from));
+        let (others, own) = tokio::join!(
+            client.watch_until_disconnect(watch.from(from)),
+            self.own_watches(from)
+        );
         let (mut others, own) = (others?, own?);
         loop {
             let notified = tokio::select! {
@@ -464,7 +478,8 @@ impl Waiter {
         if self.own.is_empty() {
             let client = &self.shared.client;
             let watches = self.keys().map(|key| Watch::key(key).from(from).deletes());
-            self.own = try_join_all(watches.map(|watch| client.watch(watch))).await?;
+            self.own =
+                try_join_all(watches.map(|watch| client.watch_until_disconnect(watch))).await?;
         }
         Ok(&mut self.own)
     }

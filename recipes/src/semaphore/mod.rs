@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
+use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::pb::compare::CompareResult;
@@ -16,6 +17,9 @@ use crate::labels::Labels;
 use crate::name::check_segment;
 use crate::response::{reads, revision};
 use crate::{Acquire, Error, Grant, Name, Session, SessionId, Token};
+
+/// Initial and maximum backoff window after another holder has claimed its slots first.
+const SLOTS_BACKOFF_MS: (u64, u64) = (16, 4096);
 
 /// A fair counting semaphore. Cheap to clone.
 ///
@@ -251,6 +255,7 @@ impl Permit {
         let all = semaphore::slots(semaphore) + "/";
         // Releasing the permits deletes this key, too.
         let key = semaphore::slots_key(semaphore, token.revision());
+        let mut window_ms = SLOTS_BACKOFF_MS.0;
         loop {
             let read = || session.client.get(Get::prefix(&all));
             let response = session.retry("read slots", read).await?;
@@ -284,6 +289,10 @@ impl Permit {
                     fence: self.fence().clone(),
                 });
             }
+            // Only one holder wins a round. Tokens differ, so this spreads the others over the window.
+            let pause_ms = token.revision().unsigned_abs().wrapping_mul(7) % window_ms;
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            window_ms = (window_ms * 4).min(SLOTS_BACKOFF_MS.1);
         }
     }
 

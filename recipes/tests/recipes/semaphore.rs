@@ -73,6 +73,19 @@ on_both! {
         drop((second, third));
     }
 
+    async fn concurrent_tries_get_every_free_permit_with_few_transactions(server: Server) {
+        const TRIES: usize = 40;
+        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
+        let transactions = proxy.count(|path, _| path.ends_with("/Txn"));
+        let semaphore = semaphore(&session, 30);
+        let tries = (0..TRIES).map(|_| async { semaphore.try_acquire().await.unwrap() });
+        let permits = futures_util::future::join_all(tries).await;
+        assert_eq!(permits.iter().flatten().count(), 30);
+        assert_eq!(server.count(WAIT_QUEUE).await, 30);
+        // A read and a write for each of up to four attempts, and a removal.
+        assert!(transactions.load(Ordering::SeqCst) <= 9 * TRIES);
+    }
+
     async fn invalid_semaphore_arguments_are_rejected(server: Server) {
         let session = server.session().await;
         for (name, limit) in [("", 1), ("a/b", 1), ("a", 0)] {

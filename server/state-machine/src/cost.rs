@@ -10,7 +10,7 @@ use baton_proto::log::command::Op;
 use bytes::Bytes;
 
 use crate::entry::KeyEntry;
-use crate::{KeyRange, State, txn};
+use crate::{KeyRange, State, quotas, txn};
 
 /// Cost of reading one value from the archive, in key visits.
 const READ: usize = 512;
@@ -44,6 +44,13 @@ impl State {
                 let keys: usize = expire.lease_ids.iter().map(|id| self.keys_of(*id)).sum();
                 keys.min(most)
             }
+            Some(Op::SetQuota(quota)) => match &quota.subject {
+                Some(subject) if subject.user.is_empty() => {
+                    let keys = quotas::keys_under(&self.index, &subject.prefix);
+                    keys.take(most).count()
+                }
+                _ => 0,
+            },
             Some(Op::V2Change(change)) => self.v2.removed_by(change, most),
             Some(Op::V2Expire(expire)) => self.v2.removed_by_expiry(expire, most),
             _ => 0,
@@ -72,8 +79,9 @@ impl State {
         let reads = compare.target == CompareTarget::Value as i32;
         if !compare.range_end.is_empty() {
             let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
-            if txn::settled_by_creation(self, compare, &range).is_some() {
-                return 0;
+            let directories = self.directories_in(&range, most).unwrap_or(0);
+            if directories == most || txn::settled_by_creation(self, compare, &range).is_some() {
+                return directories;
             }
         }
         self.keys_in(&compare.key, &compare.range_end, reads, most)
@@ -93,15 +101,23 @@ impl State {
         let limit = usize::try_from(request.limit).unwrap_or(0);
         if limit > 0 && !request.range_end.is_empty() {
             let range = KeyRange::new(request.key.clone(), request.range_end.clone());
-            // The index knows the key count for these ranges, so the scan stops at the limit.
-            if self.index.is_within(&range) || self.index.covering(&range).is_some() {
-                return match self.may_be_missing(reads) {
+            // For these ranges the scan stops at the limit, or the directory index has the oldest and newest keys.
+            let directories = self.directories_in(&range, most);
+            if self.index.is_within(&range) || directories.is_some() {
+                let keys = match self.may_be_missing(reads) {
                     true => effort(self.index.live(&range).take(limit), most),
                     false => most.min(limit),
                 };
+                return keys.max(directories.unwrap_or(0));
             }
         }
         self.keys_in(&request.key, &request.range_end, reads, most)
+    }
+
+    /// Counts the directories that a lookup of `range` visits, capped at `most`. Returns `None` if their index does not cover it.
+    fn directories_in(&self, range: &KeyRange, most: usize) -> Option<usize> {
+        let covering = self.index.directories().covering(range)?;
+        Some(covering.directories(most))
     }
 
     /// Whether the operation may have to read values from the archive.

@@ -4,17 +4,21 @@
 //! election has a key in the directory of that name, and looks up the oldest key there or its own predecessor. This index serves
 //! both lookups without scanning and sorting the range.
 //!
-//! The range of a prefix that ends in `/` covers whole directories: `[a/b/, a/b0)` is `a/b/` and its subdirectories.
+//! The range of a prefix that ends in `/` covers whole directories: `[a/b/, a/b0)` is `a/b/` and its subdirectories. A lookup
+//! visits each of them. Readers and semaphore waiters can have a subdirectory each, so the readers of a lock, and the queue of a
+//! semaphore, are indexed as one *flat* directory that includes its subdirectories.
 
-use std::collections::BTreeMap;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, btree_map};
+use std::ops::Bound;
 
+use baton_recipes_core::RESERVED;
+use baton_recipes_core::wait_queue::lock::{READERS, strip_readers};
+use baton_recipes_core::wait_queue::semaphore;
 use smallvec::SmallVec;
 
 use crate::key_range::KeyRange;
-use crate::sorted::{Item, Sorted};
-
-/// Ranges that span more directories than this are scanned instead.
-const DIRECTORIES_MAX: usize = 64;
+use crate::sorted::{Item, Slot, Sorted};
 
 /// A directory entry: the big-endian create revision, then the key without its directory. There can be millions, so typical
 /// names are stored inline.
@@ -31,8 +35,9 @@ impl Created {
         Self(key)
     }
 
-    fn revision(&self) -> &[u8] {
-        &self.0[..REVISION]
+    fn revision(&self) -> i64 {
+        let revision = self.0.first_chunk();
+        i64::from_be_bytes(*revision.expect("an entry starts with its revision"))
     }
 
     fn name(&self) -> &[u8] {
@@ -48,7 +53,46 @@ impl Item for Created {
     }
 }
 
-type Directory = Sorted<Created>;
+#[derive(Clone, Debug)]
+struct Directory {
+    /// Never empty.
+    keys: Sorted<Created>,
+    /// The last revision that deleted a key older than all of `keys`, here or in the [`counterpart`]. Used only for diagnostics,
+    /// and 0 after a restart.
+    advanced_at: i64,
+}
+
+impl PartialEq for Directory {
+    fn eq(&self, other: &Self) -> bool {
+        self.keys == other.keys
+    }
+}
+
+impl Directory {
+    fn of(sorted: impl Iterator<Item = Created>) -> Self {
+        Self {
+            keys: Sorted::of(sorted),
+            advanced_at: 0,
+        }
+    }
+
+    fn oldest(&self) -> Option<i64> {
+        self.keys.first().map(Created::revision)
+    }
+
+    /// Returns the slot of the first key created at or after `revision`.
+    fn start(&self, revision: i64) -> Slot {
+        // The bare revision sorts before every entry with that revision.
+        let found = self.keys.search(&revision.max(0).to_be_bytes());
+        found.unwrap_or_else(|slot| slot)
+    }
+
+    fn note_deletion(&mut self, created: i64, deleted: i64) {
+        if self.oldest().is_some_and(|oldest| created < oldest) {
+            self.advanced_at = deleted;
+        }
+    }
+}
 
 /// All directories that have live keys.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -57,7 +101,35 @@ pub(crate) struct Directories(BTreeMap<Box<[u8]>, Directory>);
 /// Splits a key into directory and name. Returns `None` if it has no `/`.
 fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let slash = key.iter().rposition(|byte| *byte == b'/')?;
-    Some(key.split_at(slash + 1))
+    let directory = &key[..=slash];
+    Some(key.split_at(flat_len(directory).unwrap_or(directory.len())))
+}
+
+/// Returns the length of the flat directory that contains `directory`, if there is one.
+fn flat_len(directory: &[u8]) -> Option<usize> {
+    if directory.starts_with(RESERVED.as_bytes()) {
+        return semaphore::queue_prefix(directory).map(<[u8]>::len);
+    }
+    // The search for one byte is much faster, and rules out nearly all keys.
+    if !directory.contains(&READERS.as_bytes()[0]) {
+        return None;
+    }
+    let lock = strip_readers(directory).len();
+    (lock < directory.len()).then_some(lock + READERS.len() + 2)
+}
+
+/// Returns the other directory of a read-write lock: the readers' for the writers', and the reverse.
+fn counterpart(directory: &[u8]) -> SmallVec<[u8; 128]> {
+    let name = &directory[..directory.len() - 1];
+    if let Some(writers) = name.strip_suffix(READERS.as_bytes())
+        && writers.ends_with(b"/")
+    {
+        return SmallVec::from_slice(writers);
+    }
+    let mut readers = SmallVec::from_slice(directory);
+    readers.extend_from_slice(READERS.as_bytes());
+    readers.push(b'/');
+    readers
 }
 
 /// Live keys in any order.
@@ -79,7 +151,7 @@ impl Listing {
     pub fn sorted(self) -> Directories {
         let sorted = self.0.into_iter().map(|(directory, mut keys)| {
             keys.sort_unstable();
-            (directory, Sorted::of(keys.into_iter()))
+            (directory, Directory::of(keys.into_iter()))
         });
         Directories(sorted.collect())
     }
@@ -93,7 +165,7 @@ impl Directories {
         };
         let created = Created::new(revision, name);
         match self.0.get_mut(directory) {
-            Some(keys) => {
+            Some(Directory { keys, .. }) => {
                 if let Err(place) = keys.search(created.key()) {
                     keys.insert(place, created);
                 }
@@ -105,113 +177,152 @@ impl Directories {
         }
     }
 
-    /// Removes a key that was created at `revision`.
-    pub fn remove(&mut self, key: &[u8], revision: i64) {
-        let Some((directory, name)) = split(key) else {
+    /// Removes a key, given the revisions that created and deleted it.
+    pub fn remove(&mut self, key: &[u8], created: i64, deleted: i64) {
+        let Some((path, name)) = split(key) else {
             return;
         };
-        let Some(keys) = self.0.get_mut(directory) else {
+        let Some(directory) = self.0.get_mut(path) else {
             return;
         };
-        if let Ok(place) = keys.search(Created::new(revision, name).key()) {
-            keys.remove(place);
+        let Ok(slot) = directory.keys.search(Created::new(created, name).key()) else {
+            return;
+        };
+        directory.keys.remove(slot);
+        if slot != Slot::START {
+            return;
         }
-        if keys.is_empty() {
-            self.0.remove(directory);
+        directory.note_deletion(created, deleted);
+        if directory.keys.is_empty() {
+            self.0.remove(path);
+        }
+        if let Some(other) = self.0.get_mut(&counterpart(path)[..]) {
+            other.note_deletion(created, deleted);
         }
     }
 
-    /// Returns the keys in `range`, ordered by directory and then by create revision.
-    pub fn keys(&self, range: &KeyRange) -> impl Iterator<Item = Vec<u8>> {
+    /// Returns the keys of the directories in `range`, ordered by directory and then by create revision.
+    pub fn keys(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = Vec<u8>> {
         let within = self.0.range::<[u8], _>(range.bounds());
-        within.flat_map(|(directory, keys)| keys.iter().map(|key| whole(directory, key)))
+        within.flat_map(|(path, directory)| {
+            let keys = directory.keys.iter();
+            keys.map(|key| [&path[..], key.name()].concat())
+        })
     }
 
-    /// Returns the directories that make up `range`, or `None` if it covers a partial directory or too many.
-    pub fn covering(&self, range: &KeyRange) -> Option<Covering<'_>> {
-        if !range.is_directory() {
-            return None;
-        }
-        let within = self.0.range::<[u8], _>(range.bounds());
-        let within = within.map(|(directory, keys)| (&directory[..], keys));
-        let within: Vec<_> = within.take(DIRECTORIES_MAX + 1).collect();
-        (within.len() <= DIRECTORIES_MAX).then_some(Covering { within })
+    /// Returns the directories that make up `range`, or `None` if it covers a partial directory.
+    pub fn covering<'a>(&'a self, range: &'a KeyRange) -> Option<Covering<'a>> {
+        let covering = range.is_directory().then(|| self.under(range));
+        covering.filter(|covering| covering.prefix.is_empty())
+    }
+
+    /// Returns the keys of a [`KeyRange::directory`]. Lookups take linear time if it lies inside a flat directory.
+    pub fn under<'a>(&'a self, range: &'a KeyRange) -> Covering<'a> {
+        let (path, prefix) = split(range.start()).unwrap_or_default();
+        let bounds = match prefix {
+            [] => range.bounds(),
+            _ => (Bound::Included(path), Bound::Included(path)),
+        };
+        let within = self.0.range::<[u8], _>(bounds);
+        Covering { within, prefix }
     }
 }
 
-fn whole(directory: &[u8], key: &Created) -> Vec<u8> {
-    [directory, key.name()].concat()
+/// A live key in the index.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Listed<'a> {
+    pub directory: &'a [u8],
+    /// The rest of the key.
+    pub name: &'a [u8],
+    pub create_revision: i64,
+}
+
+impl Listed<'_> {
+    pub fn key(self) -> Vec<u8> {
+        [self.directory, self.name].concat()
+    }
+
+    /// Orders by create revision, and then by key.
+    pub fn compare(&self, other: &Self) -> Ordering {
+        let bytes = |key: &Self| key.directory.iter().chain(key.name);
+        let by_creation = self.create_revision.cmp(&other.create_revision);
+        by_creation.then_with(|| bytes(self).cmp(bytes(other)))
+    }
 }
 
 /// A combined view of several directories.
 #[derive(Debug)]
 pub(crate) struct Covering<'a> {
-    within: Vec<(&'a [u8], &'a Directory)>,
+    within: btree_map::Range<'a, Box<[u8]>, Directory>,
+    /// Only names with this prefix are in the view. Empty unless the view is a part of a flat directory.
+    prefix: &'a [u8],
 }
 
 impl<'a> Covering<'a> {
-    /// Number of non-empty directories.
-    pub fn directories(&self) -> usize {
-        self.within.len()
-    }
-
-    /// Number of live keys.
-    pub fn len(&self) -> usize {
-        self.within.iter().map(|(_, keys)| keys.len()).sum()
+    /// Number of non-empty directories, capped at `most`.
+    pub fn directories(&self, most: usize) -> usize {
+        self.within.clone().take(most).count()
     }
 
     /// Returns the oldest `most` keys of each directory with a create revision in `min..=max`, unordered.
     pub fn first_created(&self, min: i64, max: i64, most: usize) -> Vec<Vec<u8>> {
-        let mut found = Vec::new();
-        for (directory, keys) in self.created(min, max) {
-            found.extend(keys.take(most).map(|key| whole(directory, key)));
-        }
-        found
+        let first = self.created(min, max).flat_map(|keys| keys.take(most));
+        first.map(Listed::key).collect()
     }
 
     /// Returns the newest `most` keys of each directory with a create revision in `min..=max`, plus ties, unordered.
     pub fn last_created(&self, min: i64, max: i64, most: usize) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
-        for (directory, keys) in self.created(min, max) {
+        for keys in self.created(min, max) {
             let mut last = None;
             for (taken, key) in keys.rev().enumerate() {
-                if taken >= most && last != Some(key.revision()) {
+                if taken >= most && last != Some(key.create_revision) {
                     break;
                 }
-                last = Some(key.revision());
-                found.push(whole(directory, key));
+                last = Some(key.create_revision);
+                found.push(key.key());
             }
         }
         found
     }
 
-    /// Counts the keys created before `revision`, in linear time.
+    /// Counts the keys created before `revision`.
     pub fn created_before(&self, revision: i64) -> usize {
-        let created = self.created(i64::MIN, revision - 1);
-        created.map(|(_, keys)| keys.count()).sum()
+        if !self.prefix.is_empty() {
+            return self.created(0, revision - 1).flatten().count();
+        }
+        let directories = self.within.clone();
+        let ranks =
+            directories.map(|(_, it)| it.keys.count_between(Slot::START, it.start(revision)));
+        ranks.sum()
     }
 
-    fn created(
+    /// Returns the last revision known to have deleted a key older than the oldest key, which was created at `oldest`.
+    pub fn advanced_at(&self, oldest: i64) -> Option<i64> {
+        let directories = self.within.clone().map(|(_, directory)| directory);
+        let first = directories.filter(|directory| directory.oldest() == Some(oldest));
+        first.map(|directory| directory.advanced_at).max()
+    }
+
+    /// Returns, for each directory, the keys with a create revision in `min..=max`, oldest first.
+    pub fn created(
         &self,
         min: i64,
         max: i64,
-    ) -> impl Iterator<
-        Item = (
-            &'a [u8],
-            impl DoubleEndedIterator<Item = &'a Created> + use<'a>,
-        ),
-    > {
-        // The bare revision sorts before every entry with that revision.
-        let start = |keys: &Directory, revision: i64| {
-            let revision = revision.max(0).to_be_bytes();
-            keys.search(&revision).unwrap_or_else(|place| place)
-        };
-        self.within.iter().map(move |(directory, keys)| {
+    ) -> impl Iterator<Item = impl DoubleEndedIterator<Item = Listed<'a>> + use<'a>> + use<'a> {
+        let prefix = self.prefix;
+        self.within.clone().map(move |(path, directory)| {
             let end = match max.checked_add(1) {
-                Some(end) => start(keys, end),
-                None => keys.end(),
+                Some(end) => directory.start(end),
+                None => directory.keys.end(),
             };
-            (*directory, keys.between(start(keys, min), end))
+            let keys = directory.keys.between(directory.start(min), end);
+            keys.filter(move |key| prefix.is_empty() || key.name().starts_with(prefix))
+                .map(move |key| Listed {
+                    directory: path,
+                    name: key.name(),
+                    create_revision: key.revision(),
+                })
         })
     }
 }
@@ -235,6 +346,19 @@ mod tests {
     use crate::range_scan::RangeScan;
     use crate::{State, txn};
 
+    const DIRECTORIES: [&str; 10] = [
+        "a/",
+        "a/b/",
+        "a/b/c/",
+        "a/+readers/",
+        "a/+readers/1/",
+        "a/+readers/1/+readers/2/",
+        "baton.recipes/semaphore/s/line/1/2/",
+        "baton.recipes/semaphore/s/line/3/1/",
+        "b/",
+        "",
+    ];
+
     fn put(key: String) -> RequestOp {
         RequestOp {
             request: Some(Request::RequestPut(PutRequest {
@@ -249,9 +373,7 @@ mod tests {
         let mut state = State::new();
         for _ in 0..rng.random_range(1..60) {
             let first = rng.random_range(0..30);
-            let directory = ["a/", "a/b/", "a/b/c/", "b/", ""]
-                .choose(rng)
-                .expect("directories");
+            let directory = DIRECTORIES.choose(rng).expect("directories");
             let op = if rng.random_bool(0.7) {
                 let keys = first..first + rng.random_range(1..4);
                 Op::Txn(TxnRequest {
@@ -275,13 +397,19 @@ mod tests {
     }
 
     fn directory(rng: &mut StdRng) -> (Bytes, Bytes) {
-        let (key, end) = [("a/", "a0"), ("a/b/", "a/b0"), ("b/", "b0"), ("c/", "c0")]
-            .choose(rng)
-            .expect("directories");
-        (
-            Bytes::from_static(key.as_bytes()),
-            Bytes::from_static(end.as_bytes()),
-        )
+        let names = [
+            "a",
+            "a/b",
+            "a/+readers",
+            "a/+readers/1",
+            "baton.recipes/semaphore/s",
+            "baton.recipes/semaphore/s/line",
+            "baton.recipes/semaphore/s/line/1",
+            "b",
+            "c",
+        ];
+        let name = names.choose(rng).expect("directories");
+        KeyRange::directory(name.as_bytes()).bounds_on_wire()
     }
 
     fn read(state: &State, request: &RangeRequest, by_creation: bool) -> RangeResponse {
@@ -355,6 +483,65 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn wait_queue_lookups_match_a_scan() {
+        for seed in 0..200 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let state = populated(&mut rng);
+            for _ in 0..10 {
+                let (start, end) = directory(&mut rng);
+                let readers = KeyRange::directory(&[&start[..], READERS.as_bytes()].concat());
+                let queue = KeyRange::new(start, end);
+                let at = rng.random_range(0..=state.revision() + 1);
+                let live = state.index.live(&queue);
+                let mut all: Vec<_> = live
+                    .map(|it| (it.newest().create_revision, it.key()))
+                    .collect();
+                all.sort_unstable();
+                let keys = |is_wanted: fn(&i64, &i64) -> bool| {
+                    let wanted = all.iter().filter(|it| is_wanted(&it.0, &at));
+                    wanted.map(|it| it.1).collect::<Vec<_>>()
+                };
+                let (older, younger) = (keys(i64::lt), keys(i64::gt));
+                let writer = older.iter().rfind(|key| !readers.contains(key));
+                assert_eq!(state.ahead(&queue, at), older.len());
+                assert_eq!(state.predecessor(&queue, at), older.last().copied());
+                assert_eq!(state.predecessor_but(&queue, &readers, at), writer.copied());
+                assert_eq!(state.successor(&queue, at), younger.first().copied());
+                assert_eq!(state.first_created(&queue), all.first().map(|it| it.1));
+            }
+        }
+    }
+
+    #[test]
+    fn a_wait_queue_has_few_directories_however_many_numbers_its_keys_have() {
+        let mut directories = Directories::default();
+        for n in 1..100 {
+            directories.add(format!("l/+readers/{n}/1f").as_bytes(), n);
+            let permit = format!("baton.recipes/semaphore/s/line/s{n}/{n}/1f");
+            directories.add(permit.as_bytes(), n);
+        }
+        assert_eq!(directories.0.len(), 2);
+    }
+
+    #[test]
+    fn a_queue_remembers_when_its_oldest_key_became_first() {
+        let keys = ["l/+readers/7/1", "l/2", "l/3", "l/+readers/8/4", "l/5"];
+        let queue = KeyRange::directory(b"l");
+        let mut directories = Directories::default();
+        for (created, key) in (1..).zip(keys) {
+            directories.add(key.as_bytes(), created);
+        }
+        for (created, key) in (1..4).zip(keys) {
+            directories.remove(key.as_bytes(), created, 10 + created);
+            let advanced_at = directories.under(&queue).advanced_at(created + 1);
+            assert_eq!(advanced_at, Some(10 + created));
+        }
+        // A younger waiter gives up.
+        directories.remove(b"l/5", 5, 20);
+        assert_eq!(directories.under(&queue).advanced_at(4), Some(13));
     }
 
     #[test]

@@ -153,11 +153,6 @@ impl KeyEntry {
         Some(self.newest.change()).filter(|(change, _)| !change.is_tombstone())
     }
 
-    /// Returns the create revision, unless the key is deleted.
-    pub fn created(&self) -> Option<i64> {
-        self.live().map(|(change, _)| change.create_revision)
-    }
-
     /// Returns the change that is visible at `revision`.
     pub fn at(&self, revision: i64) -> Option<Visible<'_>> {
         let (newest, value) = self.newest.change();

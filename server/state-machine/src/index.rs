@@ -26,7 +26,7 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
 use crate::changes::Change;
-use crate::directories::{Covering, Directories, Listing};
+use crate::directories::{Directories, Listing};
 use crate::entry::{KeyEntry, Visible, with_value};
 use crate::key_range::KeyRange;
 use crate::sorted::{Slot, Sorted};
@@ -55,6 +55,8 @@ pub(crate) struct Index {
     live: Keys,
     /// Deleted keys whose tombstone or older changes are still readable.
     deleted: Keys,
+    /// Total length of the keys in `deleted`.
+    deleted_key_bytes: usize,
     /// Live keys by directory and create revision.
     directories: Directories,
     size: Size,
@@ -116,19 +118,25 @@ fn start(keys: &Keys, bound: Bound<&[u8]>) -> Slot {
     }
 }
 
-/// The keys of the part of `range` above `after`.
-fn entries<'a>(
-    keys: &'a Keys,
-    range: &KeyRange,
-    after: Option<&Bytes>,
-) -> impl Iterator<Item = &'a KeyEntry> + use<'a> {
+/// Returns the slots that delimit the part of `range` above `after`.
+fn slots(keys: &Keys, range: &KeyRange, after: Option<&Bytes>) -> (Slot, Slot) {
     let (low, high) = range.bounds_after(after);
     let end = match high {
         Bound::Unbounded => keys.end(),
         Bound::Included(key) => start(keys, Bound::Excluded(key)),
         Bound::Excluded(key) => start(keys, Bound::Included(key)),
     };
-    keys.between(start(keys, low), end)
+    (start(keys, low), end)
+}
+
+/// The keys of the part of `range` above `after`.
+fn entries<'a>(
+    keys: &'a Keys,
+    range: &KeyRange,
+    after: Option<&Bytes>,
+) -> impl Iterator<Item = &'a KeyEntry> + use<'a> {
+    let (from, to) = slots(keys, range, after);
+    keys.between(from, to)
 }
 
 /// Visits up to `max` keys (at least one). Returns the last of them if there are more.
@@ -158,6 +166,7 @@ impl Index {
         values: Values,
     ) -> Self {
         Self {
+            deleted_key_bytes: deleted.iter().map(|entry| entry.key().len()).sum(),
             live,
             deleted,
             directories,
@@ -202,6 +211,17 @@ impl Index {
         self.live.len()
     }
 
+    /// Returns the number of live keys in `range`, without visiting them.
+    pub fn count(&self, range: &KeyRange) -> usize {
+        let (from, to) = slots(&self.live, range, None);
+        self.live.count_between(from, to)
+    }
+
+    /// Number and total length of the deleted keys that compaction has yet to remove.
+    pub fn deleted_keys(&self) -> (usize, usize) {
+        (self.deleted.len(), self.deleted_key_bytes)
+    }
+
     pub fn size(&self) -> Size {
         self.size
     }
@@ -243,13 +263,13 @@ impl Index {
         )
     }
 
-    /// Returns the directory index for `range`, if the index covers it.
-    pub fn covering(&self, range: &KeyRange) -> Option<Covering<'_>> {
-        self.directories.covering(range)
+    /// Returns the index of the live keys by directory.
+    pub fn directories(&self) -> &Directories {
+        &self.directories
     }
 
     /// Returns the live keys in `range`, ordered by directory and then by create revision.
-    pub fn by_directory(&self, range: &KeyRange) -> impl Iterator<Item = &KeyEntry> {
+    pub fn by_directory(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = &KeyEntry> {
         let keys = self.directories.keys(range);
         keys.filter_map(|key| self.find(&key))
     }
@@ -327,6 +347,7 @@ impl Index {
             Err(place) => {
                 let entry = match remove(&mut self.deleted, &kv.key) {
                     Some(mut entry) => {
+                        self.deleted_key_bytes -= kv.key.len();
                         repeated = entry.newest().main == rev.main;
                         entry.push(&change, value);
                         entry
@@ -384,8 +405,10 @@ impl Index {
         };
         let value = entry.push(&tombstone, Some(&[]));
         self.values.remove(value.as_deref());
+        self.deleted_key_bytes += key.len();
         insert(&mut self.deleted, entry);
-        self.directories.remove(&key, before.create_revision);
+        self.directories
+            .remove(&key, before.create_revision, rev.main);
         self.size.add(&tombstone);
         let kv = KeyValue {
             key: key.clone(),
@@ -436,6 +459,7 @@ impl Index {
             }
         }
         for key in emptied {
+            self.deleted_key_bytes -= key.len();
             remove(&mut self.deleted, &key);
         }
         for change in &removed {

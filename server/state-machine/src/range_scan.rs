@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::arena::Arena;
 use crate::changes::Change;
+use crate::directories::Covering;
 use crate::entry::{KeyEntry, Visible};
 use crate::index::Index;
 use crate::key_range::KeyRange;
@@ -30,12 +31,14 @@ pub struct RangeScan {
     /// The last key seen by an earlier step.
     after: Option<Bytes>,
     done: bool,
-    /// Known from the start where the range covers all keys, or whole directories.
+    /// Known from the start if the scan reads the newest revision.
     total: Option<usize>,
     seen: usize,
     keep: Keep,
     order: Order,
     picks: Vec<Pick>,
+    /// See [`bytes`](Self::bytes).
+    bytes: usize,
     copies: Arena,
     /// The cutoff for new picks, once there are enough.
     worst: Option<Pick>,
@@ -152,6 +155,7 @@ impl RangeScan {
             keep: Keep::of(request, order),
             order,
             picks: Vec::new(),
+            bytes: 0,
             copies: Arena::default(),
             worst: None,
             more: None,
@@ -173,23 +177,22 @@ impl RangeScan {
 
     /// Gets the key count and the oldest or newest keys from the index, which often makes scanning unnecessary.
     fn look_up(&mut self, index: &Index) {
-        if index.is_within(&self.range) {
-            self.total = Some(index.len());
-        }
-        let Some(covering) = index.covering(&self.range) else {
-            return;
-        };
-        self.total = Some(covering.len());
+        self.total = Some(index.count(&self.range));
         let by_creation =
             self.order.target == SortTarget::Create && !filters_modification(&self.request);
         let most = match self.keep {
-            Keep::Nothing => 0,
-            Keep::Best(most)
-                if by_creation && most.saturating_mul(covering.directories()) <= LOOKUP_MAX =>
-            {
-                most
+            Keep::Nothing => {
+                self.done = true;
+                return;
             }
+            Keep::Best(most) if by_creation => most,
             _ => return,
+        };
+        let is_brief = |covering: &Covering<'_>| {
+            most.saturating_mul(covering.directories(LOOKUP_MAX + 1)) <= LOOKUP_MAX
+        };
+        let Some(covering) = index.directories().covering(&self.range).filter(is_brief) else {
+            return;
         };
         self.done = true;
         let min = self.request.min_create_revision;
@@ -223,12 +226,27 @@ impl RangeScan {
             copy(entry.key())
         };
         let value = value.map(copy);
+        self.bytes += self.bytes_of(&key, &change);
         self.picks.push(Pick { key, change, value });
     }
 
     /// Returns the revision that the scan reads. Compaction must preserve it until the scan finishes.
     pub fn revision(&self) -> i64 {
         self.revision
+    }
+
+    /// Estimates the memory that the pairs selected so far occupy once their values are fetched.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn bytes_of(&self, key: &[u8], change: &Change) -> usize {
+        let needs_value = !self.request.keys_only || self.order.target == SortTarget::Value;
+        let payload = match needs_value {
+            true => change.row_bytes as usize,
+            false => key.len(),
+        };
+        2 * size_of::<Pick>() + payload
     }
 
     /// Visits up to `max_keys` more keys (at least one). True once there is nothing left to visit.
@@ -297,6 +315,11 @@ impl RangeScan {
             order.compare((&a.key, &a.change), (&b.key, &b.change))
         });
         self.picks.truncate(most);
+        self.bytes = self
+            .picks
+            .iter()
+            .map(|pick| self.bytes_of(&pick.key, &pick.change))
+            .sum();
         self.worst = self.picks.last().cloned();
     }
 

@@ -197,6 +197,13 @@ impl<T: Item> Sorted<T> {
         found.map(slot).map_err(slot)
     }
 
+    /// Returns the number of items that [`between`](Self::between) yields, without visiting them.
+    pub fn count_between(&self, from: Slot, to: Slot) -> usize {
+        let to = to.max(from);
+        let blocks = self.blocks[from.block..to.block].iter();
+        blocks.map(Vec::len).sum::<usize>() + to.at - from.at
+    }
+
     pub fn get(&self, slot: Slot) -> &T {
         &self.blocks[slot.block][slot.at]
     }
@@ -409,6 +416,8 @@ mod tests {
         for mut ends in ends {
             ends.sort();
             let [from, to] = ends;
+            let count = sorted.count_between(slot(&from), slot(&to));
+            assert_eq!(count, set.range(&from..&to).count());
             let found = sorted.between(slot(&from), slot(&to));
             assert!(found.eq(set.range(&from..&to)), "{from:?}..{to:?}");
             let found = sorted.between(slot(&from), slot(&to)).rev();

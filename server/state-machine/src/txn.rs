@@ -81,18 +81,18 @@ pub(crate) fn settled_by_creation(
     compare: &Compare,
     range: &KeyRange,
 ) -> Option<bool> {
-    let covering = state.index.covering(range)?;
-    if covering.len() == 0 {
+    let covering = state.index.directories().covering(range)?;
+    if covering.directories(1) == 0 {
         return Some(holds_for(compare, None, &NoArchive));
     }
     if compare.target == CompareTarget::Value as i32 {
         return None;
     }
-    let mut ends = covering.first_created(i64::MIN, i64::MAX, 1);
-    ends.extend(covering.last_created(i64::MIN, i64::MAX, 1));
+    let directories = covering.created(0, i64::MAX);
+    let ends = directories.flat_map(|mut keys| [keys.next(), keys.next_back()]);
     let holds_at_ends = ends
-        .into_iter()
-        .all(|key| holds_for(compare, state.index.get(&key), &NoArchive));
+        .flatten()
+        .all(|end| holds_for(compare, state.index.get(&end.key()), &NoArchive));
     let is_between = compare.target == CompareTarget::Create as i32
         && compare.result != CompareResult::NotEqual as i32;
     if !holds_at_ends {

@@ -1,7 +1,11 @@
 //! Wait queue queries: the live keys of a directory, ordered by create revision.
+//!
+//! Every `directory` parameter is a [`KeyRange::directory`].
 
 use baton_recipes_core::wait_queue::keys;
+use baton_recipes_core::wait_queue::semaphore::permits_of;
 
+use crate::directories::Listed;
 use crate::entry::KeyEntry;
 use crate::key_range::KeyRange;
 use crate::{Holder, State};
@@ -39,101 +43,97 @@ impl State {
 
     /// Returns the newest key of `directory` that is older than `create_revision`.
     pub fn predecessor(&self, directory: &KeyRange, create_revision: i64) -> Option<&[u8]> {
-        self.last_created(directory, create_revision, |_| true)
+        let older = self.created(directory, 0, create_revision - 1);
+        let last = older.filter_map(|mut keys| keys.next_back());
+        self.key_of(last.max_by(Listed::compare)?)
     }
 
-    /// Like [`predecessor`](Self::predecessor), but skips `excluded`, which must consist of whole subdirectories.
+    /// Like [`predecessor`](Self::predecessor), but skips the subdirectory `excluded`.
     pub fn predecessor_but(
         &self,
         directory: &KeyRange,
         excluded: &KeyRange,
         create_revision: i64,
     ) -> Option<&[u8]> {
-        self.last_created(directory, create_revision, |key| !excluded.contains(key))
-    }
-
-    /// `counts` must return the same result for all keys of a subdirectory.
-    fn last_created(
-        &self,
-        directory: &KeyRange,
-        create_revision: i64,
-        counts: impl Fn(&[u8]) -> bool,
-    ) -> Option<&[u8]> {
-        let before = create_revision - 1;
-        let Some(covering) = self.index.covering(directory) else {
-            let created = self.created_in(directory);
-            let earlier = created.filter(|(created, key)| *created <= before && counts(key));
-            return Some(earlier.max()?.1);
-        };
-        let last = covering.last_created(i64::MIN, before, 1);
-        self.created(last)
-            .filter(|(_, key)| counts(key))
-            .max()
-            .map(|(_, key)| key)
+        let older = self.created(directory, 0, create_revision - 1);
+        let last = older.filter_map(|keys| {
+            let mut keys = keys.rev().take_while(|it| !excluded.contains(it.directory));
+            // `excluded` may be a part of a flat directory.
+            keys.find(|it| !excluded.contains(&it.key()))
+        });
+        self.key_of(last.max_by(Listed::compare)?)
     }
 
     /// Returns the oldest key of `directory` that is newer than `create_revision`.
     pub fn successor(&self, directory: &KeyRange, create_revision: i64) -> Option<&[u8]> {
-        let after = create_revision + 1;
-        let Some(covering) = self.index.covering(directory) else {
-            let created = self.created_in(directory);
-            let later = created.filter(|(created, _)| *created >= after);
-            return Some(later.min()?.1);
-        };
-        let first = covering.first_created(after, i64::MAX, 1);
-        self.created(first).min().map(|(_, key)| key)
-    }
-
-    /// Returns the keys of `directory` older than `create_revision`, unordered: all of them, or at least `enough`.
-    pub fn earlier(&self, directory: &KeyRange, create_revision: i64, enough: usize) -> Vec<&[u8]> {
-        let before = create_revision - 1;
-        match self.index.covering(directory) {
-            Some(covering) => {
-                let first = covering.first_created(i64::MIN, before, enough);
-                self.created(first).map(|(_, key)| key).collect()
-            }
-            None => {
-                let created = self.created_in(directory);
-                let earlier = created.filter(|(created, _)| *created <= before);
-                earlier.take(enough).map(|(_, key)| key).collect()
-            }
-        }
+        let newer = self.created(directory, create_revision.saturating_add(1), i64::MAX);
+        let first = newer.filter_map(|mut keys| keys.next());
+        self.key_of(first.min_by(Listed::compare)?)
     }
 
     /// Returns the oldest key of `directory`.
     pub fn first_created(&self, directory: &KeyRange) -> Option<&[u8]> {
-        let Some(covering) = self.index.covering(directory) else {
-            return Some(self.created_in(directory).min()?.1);
-        };
-        let first = covering.first_created(i64::MIN, i64::MAX, 1);
-        self.created(first).min().map(|(_, key)| key)
+        self.successor(directory, 0)
     }
 
-    /// Counts the keys of `directory` older than `revision`, in linear time.
+    /// Returns the revision at which the oldest key of `directory`, created at `create_revision`, became the oldest. Falls back
+    /// to `create_revision` if that happened before this state was loaded.
+    pub fn first_since(&self, directory: &KeyRange, create_revision: i64) -> i64 {
+        let queue = self.index.directories().under(directory);
+        let advanced_at = queue.advanced_at(create_revision);
+        advanced_at.unwrap_or_default().max(create_revision)
+    }
+
+    /// Returns the keys of `directory` created at or before `revision`, each with its create revision, unordered.
+    pub fn created_until<'a>(
+        &'a self,
+        directory: &'a KeyRange,
+        revision: i64,
+    ) -> impl Iterator<Item = (i64, Vec<u8>)> {
+        let keys = self.created(directory, 0, revision).flatten();
+        keys.map(|it| (it.create_revision, it.key()))
+    }
+
+    /// Counts the keys of `directory` older than `revision`.
     pub fn ahead(&self, directory: &KeyRange, revision: i64) -> usize {
-        match self.index.covering(directory) {
-            Some(covering) => covering.created_before(revision),
-            None => {
-                let created = self.created_in(directory);
-                created.filter(|(created, _)| *created < revision).count()
+        let queue = self.index.directories().under(directory);
+        queue.created_before(revision)
+    }
+
+    /// Sums the permits of the keys older than `revision` in a semaphore's queue. Stops once the sum exceeds `limit`.
+    pub fn permits_ahead(&self, directory: &KeyRange, revision: i64, limit: u32) -> u64 {
+        let mut taken = 0;
+        for key in self.created(directory, 0, revision - 1).flatten() {
+            // The queue is a flat directory, so the name includes the permits.
+            taken += u64::from(permits_of(key.name));
+            if taken > u64::from(limit) {
+                break;
             }
         }
+        taken
     }
 
-    /// Returns the keys in `range`, ordered by directory and then by create revision.
-    pub fn by_directory(&self, range: &KeyRange) -> impl Iterator<Item = &[u8]> {
+    /// Returns the keys of the directories in `range`, ordered by directory and then by create revision.
+    pub fn by_directory(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = &[u8]> {
         self.index.by_directory(range).map(KeyEntry::key)
     }
 
-    /// Pairs each live key with its create revision.
-    fn created(&self, keys: Vec<Vec<u8>>) -> impl Iterator<Item = (i64, &[u8])> {
-        let found = keys.into_iter().filter_map(|key| self.index.find(&key));
-        found.filter_map(|entry| Some((entry.created()?, entry.key())))
+    /// Counts the keys in `range`, without visiting them.
+    pub fn count_keys(&self, range: &KeyRange) -> usize {
+        self.index.count(range)
     }
 
-    /// Scans `directory`. This is the fallback when it has too many subdirectories for the index.
-    fn created_in(&self, directory: &KeyRange) -> impl Iterator<Item = (i64, &[u8])> {
-        let keys = self.index.live(directory);
-        keys.filter_map(|entry| Some((entry.created()?, entry.key())))
+    /// Returns, for each subdirectory, the keys with a create revision in `min..=max`, oldest first.
+    fn created<'a>(
+        &'a self,
+        directory: &'a KeyRange,
+        min: i64,
+        max: i64,
+    ) -> impl Iterator<Item = impl DoubleEndedIterator<Item = Listed<'a>>> {
+        self.index.directories().under(directory).created(min, max)
+    }
+
+    fn key_of(&self, listed: Listed<'_>) -> Option<&[u8]> {
+        self.index.find(&listed.key()).map(KeyEntry::key)
     }
 }

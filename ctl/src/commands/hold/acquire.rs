@@ -14,6 +14,8 @@ use crate::supervise::{Reporter, report_renewals};
 
 /// Interval between progress reports while waiting.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// Each report reads the whole queue, so the interval grows by one step for each this many waiters ahead.
+const WAITERS_PER_INTERVAL: u64 = 50;
 
 impl Holding<'_> {
     /// Waits in the queue and reports progress.
@@ -62,6 +64,7 @@ impl Holding<'_> {
         );
         let mut acquiring = std::pin::pin!(acquiring);
         let mut is_enqueued = false;
+        let mut interval = PROGRESS_INTERVAL;
         let mut reported = String::new();
         loop {
             tokio::select! {
@@ -108,11 +111,12 @@ impl Holding<'_> {
                 }
                 Ok(ahead) = &mut position, if !is_enqueued => {
                     is_enqueued = true;
+                    interval *= u32::try_from(1 + ahead.0 / WAITERS_PER_INTERVAL).unwrap_or(u32::MAX);
                     if ahead.0 > 0 {
                         self.report_blockers(&mut reported).await;
                     }
                 }
-                () = tokio::time::sleep(PROGRESS_INTERVAL), if !reported.is_empty() => self.report_blockers(&mut reported).await,
+                () = tokio::time::sleep(interval), if !reported.is_empty() => self.report_blockers(&mut reported).await,
                 signal = self.signals.end() => {
                     self.reporter.report(format_args!("gave up waiting for {} {:?}", self.words.what, self.name));
                     self.close().await;

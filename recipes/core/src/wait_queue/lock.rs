@@ -26,7 +26,7 @@ use super::keys::{self, Range, split_last};
 pub const MULTI_LOCK_MAX: usize = 60;
 
 /// The segment under which readers wait. `+` sorts before `-` and the digits, so all exclusive waiters form one range.
-const READERS: &str = "+readers";
+pub const READERS: &str = "+readers";
 
 /// Returns the directory of a lock's readers.
 pub fn readers(name: &[u8]) -> Vec<u8> {

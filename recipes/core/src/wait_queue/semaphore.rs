@@ -16,15 +16,16 @@
 //!
 //! A `semaphore` parameter is the directory that [`keys::semaphore`] returns.
 
+use baton_proto::etcdserverpb::compare::CompareResult;
 use baton_proto::etcdserverpb::{Compare, RequestOp};
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
 use super::keys::{self, LeaseHex};
-use crate::txn::{if_created, if_modified_by, nested, over, put, when};
+use crate::txn::{if_created, nested, over, put, when};
 
-/// Maximum number of holders that a client acquires alongside, which bounds the size of its reads. The server has no such limit.
-const HOLDERS_MAX: usize = 10_000;
+/// Number of failed conditions after which a try joins the queue unconditionally.
+const CONFLICTS_MAX: u32 = 3;
 
 /// Prefix of the number in the keys that the server creates.
 const SERVER_NUMBER: &str = "s";
@@ -47,6 +48,14 @@ pub fn queue(semaphore: &str) -> String {
 /// Returns the semaphore that a [`queue`] belongs to.
 pub(super) fn of_queue(queue: &str) -> Option<&str> {
     queue.strip_suffix("/line")
+}
+
+/// Returns the prefix of the semaphore's [`queue`] that contains `key`, if there is one.
+pub fn queue_prefix(key: &[u8]) -> Option<&[u8]> {
+    let below = key.strip_prefix(keys::SEMAPHORES.as_bytes())?;
+    let slash = below.iter().position(|byte| *byte == b'/')?;
+    let waiter = below[slash..].strip_prefix(b"/line/")?;
+    Some(&key[..key.len() - waiter.len()])
 }
 
 /// Returns the directory of the slot keys.
@@ -118,12 +127,6 @@ pub fn init_limit(semaphore: &str, limit: u32) -> RequestOp {
     nested(when(vec![if_created(&key, 0)], vec![set]))
 }
 
-/// Condition that no key of the semaphore was written after `revision`, so permits that were free then are still free.
-pub fn if_unchanged(semaphore: &str, revision: i64) -> Compare {
-    let (start, end) = keys::range(semaphore.as_bytes());
-    over(if_modified_by(&start, revision), end)
-}
-
 /// The next step of a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
@@ -151,7 +154,33 @@ pub struct Request {
 impl Request {
     /// Number of older keys to read. One more than the limit proves that the request must wait.
     pub fn read_limit(&self) -> usize {
-        usize::try_from(self.limit).map_or(HOLDERS_MAX, |limit| limit.min(HOLDERS_MAX)) + 1
+        usize::try_from(self.limit).map_or(usize::MAX, |limit| limit.saturating_add(1))
+    }
+
+    /// Returns the condition under which a try joins the queue, given that `taken` permits were held or requested at revision
+    /// `seen`, and that the condition has failed `conflicts` times.
+    ///
+    /// A transaction cannot count permits. But a revision adds at most one waiter, so the condition admits as many revisions as
+    /// there is room for other requests of this size, and concurrent tries do not invalidate each other. A try that keeps
+    /// failing it, because unrelated writes use up those revisions, joins unconditionally.
+    ///
+    /// The condition only keeps hopeless tries from blocking others. After joining, a try must check that it [`fits`] like any
+    /// waiter, and leave if it does not.
+    pub fn if_room(
+        &self,
+        semaphore: &str,
+        taken: u64,
+        seen: i64,
+        conflicts: u32,
+    ) -> Option<Compare> {
+        let free = u64::from(self.limit).saturating_sub(taken);
+        let requests = (free / u64::from(self.wanted.max(1))).max(1);
+        let (start, end) = keys::range(queue(semaphore).as_bytes());
+        let is_older = Compare {
+            result: CompareResult::Less.into(),
+            ..if_created(&start, seen.saturating_add_unsigned(requests))
+        };
+        (conflicts < CONFLICTS_MAX).then(|| over(is_older, end))
     }
 
     /// Decides from one snapshot: the stored limit with its mod revision, up to [`read_limit`](Self::read_limit) older keys, and
@@ -175,7 +204,7 @@ impl Request {
             return Decision::Hold;
         };
         let taken = || older.iter().map(|pair| client_permits_of(&pair.key));
-        if fits(taken(), self.wanted, limit) && older.len() < HOLDERS_MAX {
+        if fits(taken(), self.wanted, limit) {
             return Decision::Hold;
         }
         // A predecessor that holds, or may have acquired before the limit was lowered, will not rewrite its key again.
@@ -230,6 +259,14 @@ mod tests {
         assert_eq!(decide(1, &rewritten), Decision::WatchAll);
         let older_than_the_limit = [pair(2, 3, 1), pair(2, 4, 1)];
         assert_eq!(decide(1, &older_than_the_limit), Decision::WatchAll);
+    }
+
+    #[test]
+    fn only_the_limit_bounds_the_number_of_holders() {
+        let older = vec![pair(1, 7, 1); 10_001];
+        let (wanted, limit) = (1, 20_000);
+        let decision = Request { wanted, limit }.decide(None, &older, older.last().cloned());
+        assert_eq!(decision, Decision::Hold);
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod target;
 use std::future::pending;
 use std::pin::{Pin, pin};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use baton_proto::log::Caller;
@@ -37,7 +37,7 @@ use target::Target;
 
 /// Interval at which a waiter is sent its position, if that has changed.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Counting visits every key, so the interval grows by one step for each this many waiters ahead.
+/// The interval grows by one step for each this many waiters ahead, which keeps the timers of a long queue cheap.
 const WAITERS_PER_INTERVAL: usize = 1000;
 const DENIED: &str = "the user was deleted or no longer has permission for this hold";
 
@@ -63,6 +63,8 @@ pub(crate) struct Hold {
     resumed: i64,
     /// 0 until the call has joined a queue.
     fencing_token: AtomicI64,
+    /// Whether the registered instance is draining.
+    is_draining: AtomicBool,
     /// Set before the client is told that it holds.
     held_keys: OnceLock<Vec<Bytes>>,
     keeps_on_disconnect: bool,
@@ -170,6 +172,7 @@ impl Hold {
             time_limit_at: OnceLock::new(),
             resumed: request.fencing_token,
             fencing_token: AtomicI64::new(0),
+            is_draining: AtomicBool::new(false),
             held_keys: OnceLock::new(),
             retention: Mutex::default(),
             session,
@@ -187,6 +190,11 @@ impl Hold {
         let lease = self.session.lease;
         let target = self.target.keys(lease);
         let state = self.coordinator.core().state().read();
+        if self.resumed == 0 {
+            // The session may have many other keys.
+            let is_own = |key: &Bytes| state.lease_of(key) == Some(lease);
+            return target.into_iter().filter(is_own).collect();
+        }
         let is_resumed =
             |key: &&Bytes| target.contains(key) || state.create_revision(key) == Some(self.resumed);
         let keys = state.lease(lease).into_iter().flat_map(|it| &it.keys);
@@ -273,6 +281,7 @@ impl Hold {
             safe_ms: u32::try_from(safe_for.as_millis()).unwrap_or(u32::MAX),
             session: self.session.lease,
             fencing_token: self.fencing_token.load(Ordering::Relaxed),
+            draining: self.is_draining.load(Ordering::Relaxed),
             safe_until_ms: u64::try_from(safe_until.as_millis()).unwrap_or(u64::MAX),
         }
     }
@@ -320,7 +329,13 @@ impl Hold {
             Acquired::Waiter(waiter) => wait_queues.wake_successor(waiter),
             Acquired::Claim(_) => {}
             Acquired::Registration(registration) => {
-                registration.ended(&self.coordinator).await;
+                let report = |is_draining| {
+                    if self.is_draining.swap(is_draining, Ordering::Relaxed) != is_draining {
+                        // If the channel is full, the next keepalive carries the news.
+                        let _ = responses.try_send(Ok(self.response(None)));
+                    }
+                };
+                registration.until_ended(&self.coordinator, report).await;
                 return Ok(self.loss_reason());
             }
         }
@@ -422,9 +437,6 @@ impl Hold {
             return Ok(Acquired::Claim(taken.into()));
         }
         let waiter = self.enter().await?;
-        if self.is_joined {
-            coordinator.check_deadlock(caller, &waiter, lease).await?;
-        }
         let mut timeout = pin!(sleep_or_pending(self.wait_timeout));
         if let Target::Leadership { name, .. } = &self.target
             && waiter.is_candidacy()
@@ -490,6 +502,15 @@ impl Hold {
             biased;
             turn = &mut turn => return turn,
             () = waiter.blocked() => {}
+        }
+        if self.is_joined {
+            let (coordinator, lease) = (&self.coordinator, self.session.lease);
+            let checked = Box::pin(coordinator.check_deadlock(&self.caller, waiter, lease));
+            tokio::select! {
+                biased;
+                turn = &mut turn => return turn,
+                checked = checked => checked?,
+            }
         }
         // A resumed waiter holds nothing that the client could rely on.
         self.retention.lock().take();

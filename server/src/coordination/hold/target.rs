@@ -74,7 +74,7 @@ impl Target {
                 let names = also.into_iter().chain([name]).map(check_lock);
                 let names = names.collect::<Result<BTreeSet<_>, _>>()?;
                 if names.len() > MULTI_LOCK_MAX {
-                    return Err(RpcError::TooManyOps);
+                    return Err(RpcError::TooManyLocks(names.len()));
                 }
                 Self::Locks {
                     names: names.into_iter().collect(),

@@ -19,6 +19,8 @@ use crate::rpc::error::RpcError;
 
 /// Maximum number of release requests in one transaction.
 const REQUEST_BATCH_MAX: usize = 100;
+/// Far more keys than one waiter has in a queue. With a limit, the index finds them without a scan.
+const OWN_KEYS_MAX: i64 = 1000;
 
 impl Coordinator {
     /// Deletes the holder or waiter with this fencing token, if there is one.
@@ -41,7 +43,7 @@ impl Coordinator {
             min_create_revision: fencing_token,
             max_create_revision: fencing_token,
             keys_only: true,
-            limit: 0,
+            limit: OWN_KEYS_MAX,
             ..wait_queue::first_created(&directory)
         };
         core.read_barrier().await?;

@@ -19,7 +19,11 @@ use super::{Coordinator, check_lock, check_name};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
+/// Number of waiters among which a fencing token is looked for first.
+const FENCE_FRONT: u16 = 32;
+
 /// The lock, election or semaphore that a request names.
+#[derive(Clone)]
 pub(crate) enum QueueName {
     Lock(String),
     Election(String),
@@ -60,6 +64,8 @@ struct QueueSnapshot {
     holders: usize,
     /// Set only for a semaphore.
     limit: Option<u32>,
+    /// Whether younger waiters were left out.
+    is_truncated: bool,
 }
 
 impl QueueName {
@@ -87,6 +93,16 @@ impl QueueSnapshot {
         caller: &Caller,
         of: QueueName,
     ) -> Result<Self, RpcError> {
+        Self::read_front(coordinator, caller, of, None).await
+    }
+
+    /// Reads at least the oldest `most` waiters. The cost then does not depend on the length or the history of the queue.
+    async fn read_front(
+        coordinator: &Coordinator,
+        caller: &Caller,
+        of: QueueName,
+        most: Option<u16>,
+    ) -> Result<Self, RpcError> {
         let core = coordinator.core();
         let (name, directory, is_semaphore) = of.resolve()?;
         core.read_barrier().await?;
@@ -95,11 +111,16 @@ impl QueueSnapshot {
             false => None,
         };
         let limit = limit.map(|limit| limit_of(&limit.value)).transpose()?;
-        let all = RangeRequest {
-            limit: 0,
+        let front = RangeRequest {
+            // A writer can have two keys, and the last waiter may be cut in half.
+            limit: most.map_or(0, |most| 2 * (i64::from(most) + 1)),
             ..first_created(&directory)
         };
-        let mut pairs = scan::range(core, caller, &all).await?.0.kvs;
+        let (range, _) = scan::range(core, caller, &front).await?;
+        let (mut pairs, is_truncated) = (range.kvs, range.more);
+        if is_truncated && let Some(last) = pairs.pop() {
+            pairs.retain(|pair| pair.create_revision < last.create_revision);
+        }
         let limit = is_semaphore.then_some(limit.unwrap_or_default());
         let holders = match limit {
             Some(limit) => semaphore::holder_count(&pairs, limit, permits_of),
@@ -114,6 +135,7 @@ impl QueueSnapshot {
             pairs,
             holders,
             limit,
+            is_truncated,
         })
     }
 
@@ -214,8 +236,14 @@ impl Coordinator {
         of: QueueName,
         fencing_token: i64,
     ) -> Result<bool, RpcError> {
-        let snapshot = QueueSnapshot::read(self, caller, of).await?;
-        let mut holders = snapshot.pairs.iter().take(snapshot.holders);
-        Ok(holders.any(|holder| holder.create_revision == fencing_token))
+        let holds = |snapshot: &QueueSnapshot| {
+            let mut holders = snapshot.pairs.iter().take(snapshot.holders);
+            holders.any(|holder| holder.create_revision == fencing_token)
+        };
+        let front = QueueSnapshot::read_front(self, caller, of.clone(), Some(FENCE_FRONT)).await?;
+        if holds(&front) || !front.is_truncated {
+            return Ok(holds(&front));
+        }
+        Ok(holds(&QueueSnapshot::read(self, caller, of).await?))
     }
 }

@@ -12,7 +12,7 @@ use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of holders and waiters in a response.
-const SHOWN_MAX: usize = 100;
+const SHOWN_MAX: u16 = 100;
 
 impl Coordinator {
     /// Returns a queue's holders and waiters, and the waits that involve their sessions elsewhere.
@@ -21,16 +21,16 @@ impl Coordinator {
         caller: &Caller,
         of: QueueName,
     ) -> Result<pb::WhyResponse, RpcError> {
-        let snapshot = QueueSnapshot::read(self, caller, of).await?;
+        let snapshot = QueueSnapshot::read_front(self, caller, of, Some(SHOWN_MAX)).await?;
         let wait_queues = &self.wait_queues;
         let since_ms = |revision| wait_queues.since(revision).as_millis();
         let since_ms = |revision| u64::try_from(since_ms(revision)).unwrap_or(u64::MAX);
-        let shown = snapshot.pairs.iter().take(SHOWN_MAX);
+        let shown = snapshot.pairs.iter().take(SHOWN_MAX.into());
         let places = shown.enumerate().map(|(at, pair)| {
             let mut since = pair.create_revision;
             if at == 0 && snapshot.limit.is_none() {
                 let directory = KeyRange::directory(snapshot.name.as_bytes());
-                since = wait_queues.first_since(&directory, since);
+                since = self.core().state().read().first_since(&directory, since);
             }
             pb::Place {
                 since_ms: since_ms(since),
@@ -43,7 +43,9 @@ impl Coordinator {
             None => self.candidates_of(caller, &snapshot).await?,
             Some(_) => Vec::new(),
         };
-        let candidates = candidates.into_iter().take(SHOWN_MAX - places.len());
+        let candidates = candidates
+            .into_iter()
+            .take(usize::from(SHOWN_MAX) - places.len());
         places.extend(candidates.map(|place| pb::Place {
             since_ms: since_ms(place.fencing_token),
             ..place
@@ -59,18 +61,20 @@ impl Coordinator {
         name: &str,
     ) -> Result<pb::WhyResponse, RpcError> {
         let sessions: Vec<i64> = places.iter().map(|place| place.session).collect();
+        let Some(around) = self.wait_queues.waits_around(&sessions, name).await? else {
+            return Ok(pb::WhyResponse {
+                places,
+                incomplete: true,
+                ..pb::WhyResponse::default()
+            });
+        };
         let mut waits = Vec::new();
-        for wait in self.wait_queues.waits_around(&sessions, name).await? {
+        for wait in around.waits {
             // Omit waits that the caller may not read.
             waits.extend(self.wait(caller, &wait).await);
         }
         let mut deadlock = Vec::new();
-        for wait in self
-            .wait_queues
-            .deadlock(&sessions)
-            .await?
-            .unwrap_or_default()
-        {
+        for wait in around.deadlock {
             let hidden = pb::Wait {
                 session: wait.session,
                 behind: wait.behind,
@@ -82,6 +86,7 @@ impl Coordinator {
             places,
             waits,
             deadlock,
+            incomplete: false,
         })
     }
 

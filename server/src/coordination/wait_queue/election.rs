@@ -3,8 +3,8 @@
 use baton_proto::log::Caller;
 use baton_recipes_core::txn::delete;
 use baton_recipes_core::wait_queue::Position;
-use baton_recipes_core::wait_queue::election::if_best;
-use baton_state_machine::State;
+use baton_recipes_core::wait_queue::election::{if_best, same_priority};
+use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
 use super::WaitQueues;
@@ -13,20 +13,26 @@ use super::enqueue::Enqueue;
 use super::position::queue_of;
 use super::waiter::{WaitError, Waiter};
 
-/// Returns the candidate directly ahead of `candidate`, and the number of candidates ahead of it.
-fn better<'a>(state: &'a State, candidate: &Position) -> (Option<&'a [u8]>, usize) {
-    let queue = queue_of(candidate);
-    let better = state
-        .by_directory(&queue)
-        .take_while(|key| *key != candidate.key);
-    better.fold((None, 0), |(_, count), key| (Some(key), count + 1))
+/// Returns the candidates with a better priority than `candidate`, and those with the same.
+fn rivals(candidate: &Position) -> (KeyRange, KeyRange) {
+    let (start, end) = same_priority(&candidate.key);
+    let better = KeyRange::new(candidate.queue.0.clone(), start.clone());
+    (better, KeyRange::new(start, end))
+}
+
+/// Returns the candidate directly ahead of `candidate`.
+fn predecessor<'a>(state: &'a State, candidate: &Position, created: i64) -> Option<&'a [u8]> {
+    let (better, same) = rivals(candidate);
+    let older = state.predecessor(&same, created);
+    older.or_else(|| state.by_directory(&better).next_back())
 }
 
 /// Returns how many sessions lead before a candidate, including the current leader.
-pub(super) fn ahead(state: &State, candidate: &Position) -> usize {
+pub(super) fn ahead(state: &State, candidate: &Position, created: i64) -> usize {
     let leader = candidate.leader();
     let queued = leader.map_or(0, |leader| state.ahead(&queue_of(&leader), i64::MAX));
-    better(state, candidate).1 + queued
+    let (better, same) = rivals(candidate);
+    queued + state.count_keys(&better) + state.ahead(&same, created)
 }
 
 impl WaitQueues {
@@ -56,7 +62,8 @@ impl WaitQueues {
                     return Err(WaitError::Expired);
                 } else {
                     let last = || state.predecessor(&queue_of(&leader), i64::MAX);
-                    let blocker = better(&state, candidate).0.or_else(last);
+                    let blocker =
+                        predecessor(&state, candidate, candidacy.create_revision).or_else(last);
                     blocker.map(|key| {
                         let key = Bytes::copy_from_slice(key);
                         core.delete_notifier()

@@ -29,7 +29,9 @@ mod key_refs;
 mod position;
 mod revision_age;
 mod semaphore;
+mod wait_graph;
 mod waiter;
+mod waits_around;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +40,6 @@ use baton_proto::log::Caller;
 use baton_recipes_core::txn::{put, when};
 use baton_recipes_core::wait_queue::semaphore::init_limit;
 use baton_recipes_core::wait_queue::{Rule, keys};
-use baton_state_machine::{Archive, EventKind, KeyRange};
 use bytes::Bytes;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
@@ -46,6 +47,7 @@ use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
+use deadlock::Searches;
 use enqueue::Enqueue;
 use foreign_keys::ForeignKeys;
 use key_refs::KeyRefs;
@@ -55,14 +57,11 @@ use semaphore::Turnstiles;
 
 pub use baton_recipes_core::wait_queue::Position;
 pub use change_listener::ChangeListener;
-pub use deadlock::Wait;
 pub use key_refs::{Claim, KeyRef};
 pub use position::{first_created, resumed};
 pub use semaphore::limit_of;
+pub use wait_graph::Wait;
 pub use waiter::{WaitError, Waiter};
-
-/// Number of keys scanned per acquisition of the state lock.
-const HISTORY_STEP: usize = 512;
 
 /// This member's handle to all wait queues. Cloning is cheap.
 #[derive(Clone)]
@@ -71,6 +70,7 @@ pub struct WaitQueues {
     refs: Arc<KeyRefs>,
     foreign_keys: Arc<ForeignKeys>,
     turnstiles: Arc<Turnstiles>,
+    searches: Arc<Searches>,
     revision_ages: Arc<RevisionAges>,
     /// Leases of finished calls, to be revoked once idle.
     finished_leases: mpsc::UnboundedSender<i64>,
@@ -89,6 +89,7 @@ impl WaitQueues {
             refs,
             foreign_keys: Arc::default(),
             turnstiles: Arc::default(),
+            searches: Arc::default(),
             revision_ages: Arc::default(),
             finished_leases,
         };
@@ -142,7 +143,8 @@ impl WaitQueues {
     /// Like [`enter_for_call`](Self::enter_for_call), but creates keys only if they acquire at once. Keys of a failed attempt
     /// would block later attempts until they were deleted. An existing waiter is resumed wherever it is in the queue.
     ///
-    /// A candidate with a priority takes the leader's position directly.
+    /// A candidate with a priority takes the leader's position directly. A request for permits can lose a race and join without
+    /// acquiring, so the caller must still [`wait`](Self::wait), and give up if the waiter is blocked.
     ///
     /// # Errors
     /// As [`enter`](Self::enter), or [`WaitError::NotFree`].
@@ -162,10 +164,11 @@ impl WaitQueues {
             .find_map(|it| it.request().map(|request| (it.clone(), request)));
         let leader = |position: Position| position.leader().unwrap_or(position);
         let positions: Vec<_> = positions.into_iter().map(leader).collect();
+        let mut conflicts = 0;
         loop {
             let mut conditions = is_free.clone();
             if let Some((position, request)) = &semaphore {
-                conditions.push(self.if_permits_free(position, *request).await?);
+                conditions.extend(self.if_permits_free(position, *request, conflicts).await?);
             }
             let enqueue = Enqueue {
                 conditions,
@@ -173,8 +176,8 @@ impl WaitQueues {
                 ..self.enqueue(caller, positions.clone(), lease, value.clone())
             };
             match self.submit(enqueue).await {
-                // The semaphore changed after the permits were counted.
-                Err(WaitError::NotFree) if semaphore.is_some() => {}
+                // Other requests may have taken the permits since they were counted.
+                Err(WaitError::NotFree) if semaphore.is_some() => conflicts += 1,
                 entered => return entered,
             }
         }
@@ -271,35 +274,11 @@ impl WaitQueues {
         self.revision_ages.since(revision)
     }
 
-    /// Returns the revision at which the waiter with `create_revision` became first in its queue, as far as uncompacted history
-    /// shows.
-    pub fn first_since(&self, directory: &KeyRange, create_revision: i64) -> i64 {
-        let core = &self.core;
-        let (mut scan, _pin) = {
-            let state = core.state().read();
-            let from = (create_revision + 1).max(state.compact_revision() + 1);
-            let scan = state.begin_history(directory, from, state.revision());
-            let pin = core.pins().pin(scan.oldest());
-            (scan, pin)
-        };
-        while !scan.step(&core.state().read(), HISTORY_STEP) {}
-        let view = core.history().view();
-        let deletions = scan.finish().into_iter().rev();
-        let mut deletions = deletions.filter(|event| event.kind == EventKind::Delete);
-        // Ignore younger waiters that gave up.
-        let last = deletions.find(|event| {
-            let before = event.prev.map(|prev| view.read(prev));
-            before.is_some_and(|before| before.create_revision < create_revision)
-        });
-        last.filter(|_| !view.torn())
-            .map_or(create_revision, |event| event.rev.main)
-    }
-
     /// Returns the number of keys ahead of `waiter` in the longest of its queues.
     pub fn ahead(&self, waiter: &Waiter) -> usize {
         let state = self.core.state().read();
         let ahead = |position: &Position| match position.rule {
-            Rule::Candidate => election::ahead(&state, position),
+            Rule::Candidate => election::ahead(&state, position, waiter.create_revision),
             _ => state.ahead(&queue_of(position), waiter.create_revision),
         };
         waiter.positions.iter().map(ahead).max().unwrap_or_default()

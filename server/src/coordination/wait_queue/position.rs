@@ -19,6 +19,25 @@ pub(super) fn readers_of(position: &Position) -> KeyRange {
     KeyRange::directory(&lock::readers(position.directory()))
 }
 
+/// Returns the keys that are attached to a session's lease.
+pub(super) fn keys_of(state: &State, session: i64) -> impl Iterator<Item = &Bytes> {
+    state.lease(session).into_iter().flat_map(|it| &it.keys)
+}
+
+/// Returns the keys behind the existing key of `position`, oldest first, each with its lease.
+pub(super) fn successors<'a>(
+    state: &'a State,
+    position: &Position,
+) -> impl Iterator<Item = (&'a [u8], i64)> + use<'a> {
+    let queue = queue_of(position);
+    let mut created = state.create_revision(&position.key);
+    std::iter::from_fn(move || {
+        let key = state.successor(&queue, created?)?;
+        created = state.create_revision(key);
+        Some((key, state.lease_of(key)?))
+    })
+}
+
 /// Returns a request for the oldest key of a queue.
 pub fn first_created(queue: &KeyRange) -> RangeRequest {
     let (key, range_end) = queue.bounds_on_wire();
@@ -75,6 +94,9 @@ pub fn resumed(
     lease: i64,
     create_revision: i64,
 ) -> Position {
+    if create_revision == 0 {
+        return position;
+    }
     let is_equivalent = |key: &Bytes| match position.rule {
         Rule::Exclusive | Rule::Standby | Rule::Candidate => false,
         Rule::Shared => readers_of(&position).contains(key),
@@ -82,7 +104,7 @@ pub fn resumed(
             queue_of(&position).contains(key) && permits_of(key) == request.wanted
         }
     };
-    let keys = state.lease(lease).into_iter().flat_map(|it| &it.keys);
+    let keys = keys_of(state, lease);
     let mut keys = keys.filter(|key| state.create_revision(key) == Some(create_revision));
     if let Some(key) = keys.find(|key| is_equivalent(key)) {
         position.key = key.clone();

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use baton_proto::etcdserverpb::Compare;
 use baton_recipes_core::wait_queue::Position;
-use baton_recipes_core::wait_queue::semaphore::{self, Request, permits_of};
+use baton_recipes_core::wait_queue::semaphore::{self, Request};
 use baton_recipes_core::wait_queue::txn::put_again;
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
@@ -33,26 +33,17 @@ pub fn limit_of(value: &[u8]) -> Result<u32, WaitError> {
     semaphore::parse_limit(value).ok_or(WaitError::InvalidLimit)
 }
 
-/// Whether the keys older than `create_revision` leave enough permits for `request`.
-fn fits(
+/// Returns the permits of the keys older than `create_revision`, or `None` if they do not leave enough for `request`.
+fn taken_if_fits(
     state: &State,
     position: &Position,
     create_revision: i64,
     request: Request,
-) -> Result<bool, WaitError> {
-    let Request { wanted, limit } = request;
-    if wanted > limit {
-        return Err(WaitError::TooManyPermits);
-    }
-    let enough = usize::try_from(limit)
-        .unwrap_or(usize::MAX)
-        .saturating_add(1);
-    let older = state.earlier(&queue_of(position), create_revision, enough);
-    Ok(semaphore::fits(
-        older.into_iter().map(permits_of),
-        wanted,
-        limit,
-    ))
+) -> Result<Option<u64>, WaitError> {
+    let room = request.limit.checked_sub(request.wanted);
+    let room = room.ok_or(WaitError::TooManyPermits)?;
+    let taken = state.permits_ahead(&queue_of(position), create_revision, room);
+    Ok((taken <= u64::from(room)).then_some(taken))
 }
 
 /// Queue, create revision and call number. A resumed call shares the first two with the call that it replaces.
@@ -90,7 +81,7 @@ impl Turnstiles {
 
 impl Turnstile<'_> {
     /// Resolves when no older call of this member waits in the same queue.
-    async fn first(&self, waiter: &Waiter) {
+    async fn first(&self) {
         loop {
             let (queue, create_revision, _) = &self.entry;
             let before = (queue.clone(), i64::MIN, 0)..(queue.clone(), *create_revision, 0);
@@ -104,7 +95,6 @@ impl Turnstile<'_> {
             {
                 return;
             }
-            waiter.blocked.notify_one();
             self.woken.notified().await;
         }
     }
@@ -138,14 +128,9 @@ impl WaitQueues {
         let semaphore = position.name();
         let limit_key = semaphore::limit_key(&semaphore);
         let turnstile = self.turnstiles.wait(position, waiter.create_revision);
-        tokio::select! {
-            biased;
-            () = turnstile.first(waiter) => {}
-            () = self.gone(std::slice::from_ref(&position.key), waiter.create_revision) => {
-                return Err(WaitError::Expired);
-            }
-        }
-        let changes = ChangeListener::of_range(core, &KeyRange::directory(semaphore.as_bytes()));
+        let created = waiter.create_revision;
+        // The first check precedes the turnstile: older calls that have yet to run may leave enough permits for this one, too.
+        let mut changes: Option<ChangeListener> = None;
         let mut limit_revision = None;
         loop {
             let is_limit_known = {
@@ -154,14 +139,24 @@ impl WaitQueues {
                     return Err(WaitError::Expired);
                 }
                 let is_limit_known = limit_revision == Some(state.mod_revision(&limit_key));
-                if is_limit_known && fits(&state, position, waiter.create_revision, request)? {
+                if is_limit_known && taken_if_fits(&state, position, created, request)?.is_some() {
                     return Ok(state.revision());
                 }
                 is_limit_known
             };
             if is_limit_known {
                 waiter.blocked.notify_one();
-                changes.next().await;
+                if let Some(changes) = &changes {
+                    changes.next().await;
+                    continue;
+                }
+                tokio::select! {
+                    biased;
+                    () = turnstile.first() => {}
+                    () = self.gone(std::slice::from_ref(&position.key), created) => {}
+                }
+                let keys = KeyRange::directory(semaphore.as_bytes());
+                changes = Some(ChangeListener::of_range(core, &keys));
                 continue;
             }
             let stored = scan::pair(core, &limit_key).await?;
@@ -172,22 +167,25 @@ impl WaitQueues {
         }
     }
 
-    /// Checks that enough permits are free for a new waiter, and returns a condition under which they still are.
+    /// Checks that enough permits are free for a new waiter, and returns the [condition for joining](Request::if_room).
     pub(super) async fn if_permits_free(
         &self,
         position: &Position,
         mut request: Request,
-    ) -> Result<Compare, WaitError> {
-        let core = &self.core;
+        conflicts: u32,
+    ) -> Result<Option<Compare>, WaitError> {
         let semaphore = position.name();
-        let seen = core.state().read().revision();
-        if let Some(stored) = scan::pair(core, &semaphore::limit_key(&semaphore)).await? {
-            request.limit = limit_of(&stored.value)?;
-        }
-        if !fits(&core.state().read(), position, i64::MAX, request)? {
-            return Err(WaitError::NotFree);
-        }
-        Ok(semaphore::if_unchanged(&semaphore, seen))
+        request.limit = self.limit(&semaphore).await?.unwrap_or(request.limit);
+        let state = self.core.state().read();
+        let taken = taken_if_fits(&state, position, i64::MAX, request)?;
+        let taken = taken.ok_or(WaitError::NotFree)?;
+        Ok(request.if_room(&semaphore, taken, state.revision(), conflicts))
+    }
+
+    /// Reads the limit of a semaphore, if it has one.
+    pub(super) async fn limit(&self, semaphore: &str) -> Result<Option<u32>, WaitError> {
+        let stored = scan::pair(&self.core, &semaphore::limit_key(semaphore)).await?;
+        stored.map(|stored| limit_of(&stored.value)).transpose()
     }
 
     /// Wakes a library client that waits directly behind `waiter`, which has just acquired. If the write fails, the client wakes

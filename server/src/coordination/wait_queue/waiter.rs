@@ -38,6 +38,10 @@ impl Waiter {
         }
     }
 
+    pub(super) fn is_hypothetical(&self) -> bool {
+        self.refs.is_empty()
+    }
+
     /// Returns its key in each queue.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.positions.iter().map(|position| &position.key)
