@@ -153,7 +153,11 @@ fn renewals_reach_a_leader_that_accepts_no_connections() {
         let term = cluster.core(leader).unwrap().raft_status().term;
         let renewals = || {
             let followers = cluster.cores().into_iter().filter(|(id, _)| *id != leader);
-            let renew = call::Question::LeaseRenew(LeaseRenewRequest { id: 7, term });
+            let renew = call::Question::LeaseRenew(LeaseRenewRequest {
+                id: 7,
+                term,
+                more_ids: Vec::new(),
+            });
             let renewals = followers.map(|(_, core)| {
                 let renew = renew.clone();
                 async move { core.forward_to_leader(renew).await }

@@ -192,6 +192,27 @@ async fn keepalives_append_nothing_to_the_raft_log() -> Result {
     bail!("the term changed during every attempt")
 }
 
+#[tokio::test]
+async fn each_renewal_in_a_burst_gets_the_ttl_of_its_own_lease() -> Result {
+    let (cluster, leader, [follower, _]) = three_members().await?;
+    let client = cluster.members[leader].client();
+    let (short, long) = (grant(&client, 600).await?, grant(&client, 700).await?);
+    let burst = [(short, 600), (1, 0), (long, 700)].repeat(100);
+    for member in [leader, follower] {
+        let mut stream = KeepAlive::open(&cluster.members[member].client()).await?;
+        for &(id, _) in &burst {
+            let request = pb::LeaseKeepAliveRequest { id };
+            stream.requests.send(request).await?;
+        }
+        for expected in &burst {
+            let response = stream.responses.message().await?;
+            let response = response.context("the stream ended")?;
+            assert_eq!((response.id, response.ttl), *expected);
+        }
+    }
+    Ok(())
+}
+
 /// Renews a short lease through the members in `holder` during `fault`, and checks that the lease survives.
 async fn assert_lease_survives(
     cluster: &mut Cluster,

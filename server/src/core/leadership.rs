@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_proto::log::command::Op;
-use baton_proto::log::{Command, Expire};
+use baton_proto::log::{Command, Expire, LogId};
 use baton_proto::peer::{Purpose, call, reply};
 use prost::Message;
 use tokio::sync::watch;
@@ -211,10 +211,6 @@ impl Core {
     /// Indexes the unapplied entries up to `committed`, and returns what they mean for lease `id`. Returns `None` if the log
     /// cannot be read.
     async fn backlog_of(&self, lessor: &Lessor, id: i64, committed: u64) -> Option<Backlog> {
-        let all = tokio::time::timeout(APPLY_WAIT, self.until_applied(committed));
-        if all.await.is_ok() {
-            return Some(Backlog::Until(committed));
-        }
         loop {
             {
                 let mut unapplied = lessor.unapplied();
@@ -231,9 +227,8 @@ impl Core {
         }
     }
 
-    /// Extends a lease as of the commit index, and returns the TTL for the response.
-    async fn extend_committed(&self, lessor: &Lessor, id: i64) -> Option<i64> {
-        let committed = self.shared.raft.committed().await?;
+    /// Extends a lease as of the entry `committed`, and returns the TTL for the response.
+    async fn extend_committed(&self, lessor: &Lessor, id: i64, committed: LogId) -> Option<i64> {
         if self.applied_index() < committed.index {
             match Box::pin(self.backlog_of(lessor, id, committed.index)).await? {
                 Backlog::Grants(ttl) => {
@@ -276,8 +271,8 @@ impl Core {
         }
     }
 
-    /// Renews a lease on this member and returns its TTL in seconds, or 0 if the lease does not exist. Returns `None` if this
-    /// member does not lead, or has to be asked again.
+    /// Renews leases on this member and returns the TTL of each in seconds, or 0 if the lease does not exist. Returns `None` if
+    /// this member does not lead, or has to be asked again. The leases share one read of the commit index and one confirmation.
     ///
     /// The apply loop may be seconds behind, so a renewal does not wait for it:
     ///
@@ -294,14 +289,22 @@ impl Core {
     pub async fn renew_local(
         &self,
         lessor: &Lessor,
-        id: i64,
+        ids: &[i64],
         requester: Option<ReadRequester>,
-    ) -> Option<i64> {
+    ) -> Option<Vec<i64>> {
         if planted(Mutant::RenewalBehindApply) {
             self.caught_up().await?;
         }
-        lessor.extend(id);
-        let ttl = self.extend_committed(lessor, id).await?;
+        ids.iter().for_each(|id| lessor.extend(*id));
+        let committed = self.shared.raft.committed().await?;
+        if self.applied_index() < committed.index {
+            let applied = tokio::time::timeout(APPLY_WAIT, self.until_applied(committed.index));
+            let _ = Box::pin(applied).await;
+        }
+        let mut ttls = Vec::with_capacity(ids.len());
+        for id in ids {
+            ttls.push(self.extend_committed(lessor, *id, committed).await?);
+        }
         reach(Point::LeaseRenew).await;
         let is_confirmed = match requester {
             Some(requester) => Box::pin(self.shared.raft.is_confirmed_by(requester)).await,
@@ -310,7 +313,7 @@ impl Core {
         if !is_confirmed {
             self.confirm_leader().await.ok()?;
         }
-        Some(ttl)
+        Some(ttls)
     }
 
     /// Returns a lease's remaining TTL by this member's clock, or `Some(None)` if the lease does not exist. Returns `None` if

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::peer::{
-    Call, ChangeMembersRequest, Frame, Hello, LeaseRemainingResponse, LeaseRenewResponse,
-    MembersResponse, ProposeResponse, Purpose, ReadIndexResponse, Refused, Reply, SettleResponse,
-    TookPartResponse, call, frame, refused, reply,
+    Call, ChangeMembersRequest, Frame, Hello, LeaseRemainingResponse, LeaseRenewRequest,
+    LeaseRenewResponse, MembersResponse, ProposeResponse, Purpose, ReadIndexResponse, Refused,
+    Reply, SettleResponse, TookPartResponse, call, frame, refused, reply,
 };
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -306,8 +306,7 @@ impl Acceptor {
                 }
             }
             Some(call::Question::LeaseRenew(renew)) => {
-                let (id, asker) = (renew.id, asker(renew.term));
-                Box::pin(self.renew(id, asker)).await
+                Box::pin(self.renew(renew, asker(renew.term))).await
             }
             Some(call::Question::LeaseRemaining(remaining)) => {
                 let id = remaining.id;
@@ -443,9 +442,13 @@ impl Acceptor {
         }
     }
 
-    async fn renew(&self, id: i64, asker: ReadRequester) -> reply::Answer {
-        match self.core.renew_local(&self.lessor, id, Some(asker)).await {
-            Some(ttl) => reply::Answer::LeaseRenew(LeaseRenewResponse { ttl }),
+    async fn renew(&self, request: &LeaseRenewRequest, asker: ReadRequester) -> reply::Answer {
+        let ids = [&[request.id][..], &request.more_ids[..]].concat();
+        match self.core.renew_local(&self.lessor, &ids, Some(asker)).await {
+            Some(mut ttls) => reply::Answer::LeaseRenew(LeaseRenewResponse {
+                ttl: ttls.remove(0),
+                more_ttls: ttls,
+            }),
             None => not_leader(),
         }
     }

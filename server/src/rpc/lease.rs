@@ -8,6 +8,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{Caller, GrantLease};
 use baton_proto::peer::{LeaseRemainingRequest, LeaseRenewRequest, call, reply};
 use baton_state_machine::Access;
+use futures_util::future::join_all;
 use tonic::Status;
 
 use super::error::RpcError;
@@ -94,30 +95,51 @@ impl Context {
         Ok((granted.id, ttl))
     }
 
-    /// Renews a lease locally or through the leader, retrying across leader changes.
+    /// Renews a lease and returns its TTL in seconds, or 0 if the lease does not exist.
     pub(crate) async fn renew(&self, id: i64) -> Result<i64, RpcError> {
+        Ok(self.renew_all(&[id]).await?[0])
+    }
+
+    /// Renews one or more leases locally or through the leader, retrying across leader changes. Returns the TTL of each.
+    async fn renew_all(&self, ids: &[i64]) -> Result<Vec<i64>, RpcError> {
         let attempts = async {
             loop {
-                if self.core.is_leader() {
-                    if let Some(ttl) = self.core.renew_local(&self.lessor, id, None).await {
-                        return ttl;
-                    }
-                } else if let Some(ttl) = Box::pin(self.renew_at_leader(id)).await {
-                    return ttl;
+                let ttls = match self.core.is_leader() {
+                    true => self.core.renew_local(&self.lessor, ids, None).await,
+                    false => Box::pin(self.renew_at_leader(ids)).await,
+                };
+                if let Some(ttls) = ttls {
+                    return ttls;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
+                // Each attempt sends Raft a message, and thousands of them would delay the election.
+                let mut leadership = self.core.leadership();
+                let _ = Box::pin(leadership.wait_for(|l| l.leader != 0)).await;
             }
         };
         self.within_request_timeout(attempts).await
     }
 
-    async fn renew_at_leader(&self, id: i64) -> Option<i64> {
+    async fn renew_at_leader(&self, ids: &[i64]) -> Option<Vec<i64>> {
         let term = self.core.term().await;
-        let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term });
-        match self.core.forward_to_leader(question).await {
-            Ok(reply::Answer::LeaseRenew(answer)) => Some(answer.ttl),
-            _ => None,
+        let forward = |id: i64, more_ids: Vec<i64>| async move {
+            let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term, more_ids });
+            match self.core.forward_to_leader(question).await {
+                Ok(reply::Answer::LeaseRenew(answer)) => Some(answer),
+                _ => None,
+            }
+        };
+        let (first, rest) = ids.split_first()?;
+        let answer = forward(*first, rest.to_vec()).await?;
+        let mut ttls = answer.more_ttls;
+        if ttls.len() != rest.len() {
+            // A leader of an earlier release renews only the first lease of a request.
+            let answers = join_all(rest.iter().map(|id| forward(*id, Vec::new()))).await;
+            let each = answers.into_iter().map(|answer| Some(answer?.ttl));
+            ttls = each.collect::<Option<_>>()?;
         }
+        ttls.insert(0, answer.ttl);
+        Some(ttls)
     }
 
     /// Returns the remaining TTL in seconds by the leader's clock, or `None` if the lease does not exist.
@@ -170,24 +192,39 @@ impl Context {
         Ok(())
     }
 
-    /// Serves one keepalive request. Must not wait for the state's lock: see [`core_thread`].
+    /// Serves consecutive requests of a keepalive stream as one batch. Returns their responses in order, up to the first error.
+    /// Must not wait for the state's lock: see [`core_thread`].
     pub(crate) async fn keep_alive(
         self: Arc<Self>,
         caller: Arc<Caller>,
-        request: pb::LeaseKeepAliveRequest,
-    ) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        if self.auth.is_enabled() {
-            let keys = self.core.lease_view().keys_to_authorize(request.id);
-            core_thread::leave_to_visit(keys).await;
+        requests: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
+    ) -> Vec<Result<pb::LeaseKeepAliveResponse, Status>> {
+        let mut ids = Vec::with_capacity(requests.len());
+        let authorized = async {
+            for request in requests {
+                let id = request?.id;
+                if self.auth.is_enabled() {
+                    let keys = self.core.lease_view().keys_to_authorize(id);
+                    core_thread::leave_to_visit(keys).await;
+                }
+                self.check_lease(&caller, Access::Write, id)?;
+                ids.push(id);
+            }
+            Ok::<(), Status>(())
+        };
+        let refusal = authorized.await.err().map(Err);
+        if ids.is_empty() {
+            return Vec::from_iter(refusal);
         }
-        self.check_lease(&caller, Access::Write, request.id)?;
-        // Build the header first, so that the renewal sees a state at least as new as the header's revision.
-        let header = header::without_waiting(&self.core);
-        let ttl = self.renew(request.id).await?;
-        Ok(pb::LeaseKeepAliveResponse {
-            header: Some(header),
-            id: request.id,
-            ttl,
-        })
+        // Build the header first, so that the renewals see a state at least as new as the header's revision.
+        let header = Some(header::without_waiting(&self.core));
+        match self.renew_all(&ids).await {
+            Ok(ttls) => {
+                let respond = |(id, ttl)| Ok(pb::LeaseKeepAliveResponse { header, id, ttl });
+                let responses = ids.into_iter().zip(ttls).map(respond);
+                responses.chain(refusal).collect()
+            }
+            Err(error) => vec![Err(error.into())],
+        }
     }
 }

@@ -328,7 +328,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
             let renew = async {
                 for _ in 0..4 {
                     tokio::time::sleep(ELECTION).await;
-                    core.renew_local(&lessor, 7, None).await;
+                    core.renew_local(&lessor, &[7], None).await;
                 }
                 cluster.disks(id).hang_flusher(false);
             };

@@ -12,8 +12,10 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::{header, metadata};
 
-/// Maximum number of concurrent renewals per stream.
-const RENEWALS_IN_FLIGHT: usize = 256;
+/// Maximum number of renewals in a batch.
+const BATCH_MAX: usize = 128;
+/// Maximum number of concurrent batches per stream.
+const BATCHES_IN_FLIGHT: usize = 256;
 
 pub(super) struct Lease {
     rpc: Context,
@@ -49,7 +51,7 @@ impl pb::lease_server::Lease for Lease {
 
     type LeaseKeepAliveStream = KeepAlives;
 
-    /// Sends one response per request, in order. Concurrent renewals are confirmed as a batch.
+    /// Sends one response per request, in order. Requests that arrive together are renewed as a batch.
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
@@ -60,11 +62,10 @@ impl pb::lease_server::Lease for Lease {
         let (rpc, caller) = (Arc::new(self.rpc.clone()), Arc::new(caller));
         let renewals = request
             .into_inner()
-            .map(move |request| {
-                let (rpc, caller) = (Arc::clone(&rpc), Arc::clone(&caller));
-                async move { rpc.keep_alive(caller, request?).await }
-            })
-            .buffered(RENEWALS_IN_FLIGHT);
+            .ready_chunks(BATCH_MAX)
+            .map(move |batch| Arc::clone(&rpc).keep_alive(Arc::clone(&caller), batch))
+            .buffered(BATCHES_IN_FLIGHT)
+            .flat_map(stream::iter);
         let renewals = end_with(renewals, async move { Status::from(end.await) });
         Ok(Response::new(Box::pin(renewals)))
     }

@@ -39,6 +39,8 @@ use crate::base::core_thread;
 const GRACE: Duration = Duration::from_millis(100);
 /// Maximum number of leases that one entry expires. Each may have many keys, and applying an entry must stay fast.
 const EXPIRE_BATCH_MAX: usize = 500;
+/// Maximum number of timers that are handled without yielding. After a leader change, all timers of one TTL fire together.
+const TIMER_BATCH_MAX: usize = 2000;
 /// Delay before a failed proposal is retried.
 const RETRY: Duration = Duration::from_millis(200);
 /// Percentage of its TTL after which an unrenewed lease counts as quiet.
@@ -205,11 +207,12 @@ impl Primary {
             term: self.term,
             ..Expire::default()
         };
-        let mut quiet = 0;
+        let (mut quiet, mut handled) = (0, 0);
         while let Some((at, id)) = self.timers.first().copied() {
-            if at > now || due.lease_ids.len() + quiet >= limit {
+            if at > now || due.lease_ids.len() + quiet >= limit || handled >= TIMER_BATCH_MAX {
                 return (due, Some(at));
             }
+            handled += 1;
             self.timers.pop_first();
             let lease = self.leases.get_mut(&id).filter(|lease| lease.timer == at);
             let lease = lease.expect("a timer outlived its lease");
