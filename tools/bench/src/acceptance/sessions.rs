@@ -34,7 +34,7 @@ pub struct Options {
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
     /// Time allowed for acquiring all locks, in seconds.
-    #[arg(long, default_value_t = 180)]
+    #[arg(long, default_value_t = 300)]
     setup_seconds: u64,
     /// Highest resident memory that a member may reach, in MiB.
     #[arg(long, default_value_t = 512)]

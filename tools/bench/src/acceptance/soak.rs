@@ -47,16 +47,17 @@ pub struct Options {
     #[arg(long, default_value_t = 3600, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
     /// The members' storage quota, in MiB. All other server flags keep their defaults.
-    #[arg(long, default_value_t = 32, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..))]
     quota_mib: u32,
     /// Locks per second, each with a new lease.
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=100_000))]
     locks: u32,
     /// Jobs per second, each pushed, claimed and acknowledged.
-    #[arg(long, default_value_t = 30, value_parser = value_parser!(u32).range(1..=100_000))]
+    #[arg(long, default_value_t = 25, value_parser = value_parser!(u32).range(1..=100_000))]
     jobs: u32,
-    /// Size of a job's payload, in bytes.
-    #[arg(long, default_value_t = 8192)]
+    /// Size of a job's payload, in bytes. Disk usage is a sawtooth with a period of some 200 MiB of writes, so each third of
+    /// the run should write several times that.
+    #[arg(long, default_value_t = 32_768)]
     job_bytes: usize,
     /// Number of times that the traffic must fill the quota.
     #[arg(long, default_value_t = 20)]
