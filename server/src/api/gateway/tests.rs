@@ -100,9 +100,9 @@ fn a_parse_error_names_the_value_and_what_the_field_accepts() {
     assert_eq!(
         refused(
             "/v3/kv/txn",
-            r#"{"success":[{"request_range":{"sort_order":"UP"}}]}"#
+            r#"{"success":[{"request_range":{"sort_order":true}}]}"#
         ),
-        r#"success[0].request_range.sort_order: invalid value "UP": expected one of NONE, ASCEND, DESCEND"#
+        r#"success[0].request_range.sort_order: invalid value true: expected one of NONE, ASCEND, DESCEND"#
     );
 }
 
