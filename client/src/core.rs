@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use crate::connection::{Connection, Dialer, Raw};
-use crate::endpoints::{Endpoint, Endpoints};
+use crate::endpoints::{Endpoint, Endpoints, backoff};
 use crate::retry::{self, Effect, Failure, Next};
 use crate::token::{Token, TokenError};
 use crate::{Error, Options, Refusal};
@@ -62,6 +62,7 @@ impl Core {
         let mut taken = started;
         let mut read_timeout = self.options.attempt_timeout;
         let mut reauthentications = 0;
+        let mut times_shed = 0;
         // Set if an earlier attempt of an idempotent request may have taken effect.
         let mut unknown_outcome = None;
         loop {
@@ -123,6 +124,19 @@ impl Core {
                     if failure == Failure::NotDone && self.is_only_endpoint_a_learner(&status) =>
                 {
                     return Err(refused(&status, unknown_outcome));
+                }
+                // Only this request backs off. The client's releases and renewals must not wait with it.
+                Next::Retry if retry::is_shed(&status) => {
+                    self.endpoints.overloaded(&endpoint, text());
+                    let pause = tokio::time::sleep(backoff(times_shed));
+                    times_shed += 1;
+                    let until = deadline.unwrap_or(taken + self.options.request_timeout);
+                    if within(Some(until), pause).await.is_none() {
+                        return Err(match Refusal::of(&status).is_rate_limited() {
+                            true => refused(&status, unknown_outcome),
+                            false => self.timeout_error(started, unknown_outcome),
+                        });
+                    }
                 }
                 Next::Retry => {
                     if failure == Failure::Unknown && policy.effect == Effect::Idempotent {

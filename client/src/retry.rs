@@ -6,6 +6,7 @@ use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request;
 use tonic::{Code, Status};
 
+use crate::Refusal;
 use crate::connection::SendError;
 
 /// A request's effect on the cluster, which determines whether a retry is safe.
@@ -148,8 +149,8 @@ pub(crate) fn classify(status: &Status) -> Failure {
         | "etcdserver: user name is empty" => return Failure::Unauthenticated,
         // These occur before anything is proposed: the member is overloaded, has no leader or has the wrong role, or a load
         // balancer has no backends.
-        "etcdserver: too many requests"
-        | "etcdserver: no leader"
+        _ if is_shed(status) => return Failure::NotDone,
+        "etcdserver: no leader"
         | "etcdserver: rpc not supported for learner"
         | "raft proposal dropped"
         | "not a primary lessor"
@@ -191,6 +192,11 @@ pub(crate) fn classify(status: &Status) -> Failure {
         }
         Code::Unknown | Code::Internal | Code::Ok => Failure::Failed,
     }
+}
+
+/// Whether a healthy member rejected the request because of its load or the user's rate limit.
+pub(crate) fn is_shed(status: &Status) -> bool {
+    status.message() == "etcdserver: too many requests" || Refusal::of(status).is_rate_limited()
 }
 
 /// Classifies a transport error by whether the server can have processed the request.

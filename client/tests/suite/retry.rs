@@ -13,6 +13,7 @@ on_both!(
     a_read_fails_over_when_its_connection_breaks,
     a_put_fails_over_after_goaway,
     a_put_fails_over_after_refused_stream,
+    a_put_fails_over_when_it_is_shed,
     a_put_is_not_retried_after_another_stream_reset,
     a_read_fails_over_when_its_attempt_times_out,
     long_running_requests_fail_when_the_only_member_is_unresponsive,
@@ -120,6 +121,13 @@ async fn a_put_fails_over_after_goaway(program: Program) {
 
 async fn a_put_fails_over_after_refused_stream(program: Program) {
     assert_put_fails_over(program, REFUSED_STREAM).await;
+}
+
+/// HEADERS that end the first stream with the error of an overloaded member.
+const SHED: &[u8] = b"\0\0\x3c\x01\x05\0\0\0\x01\x88\0\x0bgrpc-status\x012\0\x0cgrpc-message\x1detcdserver: too many requests";
+
+async fn a_put_fails_over_when_it_is_shed(program: Program) {
+    assert_put_fails_over(program, SHED).await;
 }
 
 async fn assert_put_fails_over(program: Program, frames: &'static [u8]) {

@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use super::apply_thread::ApplyThread;
 use super::delete_notify::DeleteNotifier;
 use super::lessor::LeaseView;
+use super::lock_traffic::LockTraffic;
 use super::pending_proposals::{Outcome, PendingProposals};
 use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::base::core_thread;
@@ -79,6 +80,8 @@ pub struct ApplyLoop {
     pub hub: Arc<WatchHub>,
     /// Wakes waiters when keys are deleted.
     pub wakes: Arc<DeleteNotifier>,
+    /// Tells overload control whether clients are acquiring locks.
+    pub lock_traffic: Arc<LockTraffic>,
     /// Receives the effects of each batch.
     pub effects: OnEffects,
     /// Local proposals that await their outcome.
@@ -196,6 +199,11 @@ impl ApplyLoop {
     /// would diverge and spread the damage.
     pub async fn apply(self: &Arc<Self>, entries: Vec<Entry>) -> io::Result<()> {
         self.check_order(&entries)?;
+        let ops = entries.iter().filter_map(|entry| match &entry.payload {
+            Payload::Command(command) => command.op.as_ref(),
+            Payload::Blank | Payload::Membership(_) => None,
+        });
+        self.lock_traffic.observe(ops);
         let are_many = entries.len() >= LARGE_BATCH_ENTRIES;
         let brief = match self
             .thread
@@ -652,6 +660,7 @@ mod tests {
             history: Arc::new(History::new(Arc::clone(&ring), Box::new(|_| Ok(None)))),
             hub: WatchHub::new(ring, revision),
             wakes: Arc::default(),
+            lock_traffic: Arc::default(),
             effects: Box::new(|_| {}),
             waiters: Arc::new(PendingProposals::new(0)),
             flusher,

@@ -4,4 +4,5 @@ pub(crate) mod apply_loop;
 pub(crate) mod apply_thread;
 pub(crate) mod delete_notify;
 pub mod lessor;
+pub(crate) mod lock_traffic;
 pub(crate) mod pending_proposals;

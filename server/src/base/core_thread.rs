@@ -30,6 +30,9 @@ pub const WRITE_WAIT_MAX: Duration = Duration::from_millis(5);
 /// Upper bound on the event-loop turns between the arrival of a renewal on a new connection and its processing.
 const DRAIN_TURNS: usize = 32;
 
+/// The [`connection`] of work that belongs to none.
+pub const NO_CONNECTION: usize = 0;
+
 /// Where a call is being polled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Thread {
@@ -53,6 +56,7 @@ pub struct Requests {
 struct Visit {
     /// `None` for a task that cannot move.
     thread: Option<Thread>,
+    connection: usize,
     requests: Requests,
 }
 
@@ -129,10 +133,16 @@ fn suspend_if(must_move: bool, context: &Context<'_>) -> Poll<()> {
     Poll::Pending
 }
 
-/// Polls a call on `thread`, and returns where the call asked to continue.
-pub fn visit<T>(thread: Thread, poll: impl FnOnce() -> T) -> (T, Requests) {
+/// Returns the number of the connection whose call is being polled.
+pub fn connection() -> usize {
+    VISIT.get().connection
+}
+
+/// Polls a call of `connection` on `thread`, and returns where the call asked to continue.
+pub fn visit<T>(thread: Thread, connection: usize, poll: impl FnOnce() -> T) -> (T, Requests) {
     VISIT.set(Visit {
         thread: Some(thread),
+        connection,
         requests: Requests::default(),
     });
     let polled = poll();
@@ -142,6 +152,11 @@ pub fn visit<T>(thread: Thread, poll: impl FnOnce() -> T) -> (T, Requests) {
 /// Declares the RPC threads that belong to the calling thread, which is the core thread.
 pub fn set_rpc_threads(runtimes: Vec<Handle>) {
     RPC_THREADS.set(runtimes);
+}
+
+/// Returns the number of RPC threads that belong to the calling thread.
+pub fn rpc_thread_count() -> usize {
+    RPC_THREADS.with_borrow(Vec::len)
 }
 
 /// Returns once the core thread, which calls this, and every RPC thread have handled the requests that reached their sockets

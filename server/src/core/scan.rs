@@ -4,12 +4,14 @@
 use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
-use baton_state_machine::{ApplyError, HashKv, State};
+use baton_state_machine::{ApplyError, HashKv, HashScan, RangeScan, State, TxnScan};
 use bytes::Bytes;
 
 use crate::apply::apply_loop::INSTALL_RETRY_INTERVAL;
 use crate::base::core_thread;
+use crate::base::fair_semaphore::Shed;
 use crate::core::Core;
+use crate::core::overload::ReadTicket;
 use crate::watch::HistoryView;
 
 /// Number of keys visited per acquisition of the state's lock.
@@ -19,6 +21,10 @@ const STEP_VALUES: usize = 16;
 /// Number of keys visited in the first step of a read. After the next write the scan must visit deleted keys too, and a queue may
 /// have millions of them.
 const FIRST_KEYS: usize = 2048;
+/// Number of keys after which the first step of a limited read checks its size.
+const PROBE_KEYS: usize = 128;
+/// The first step of a limited read ends early once it has selected this many bytes.
+const FIRST_BYTES: usize = 1 << 20;
 /// A read of more steps is finished, which includes sorting, off the RPC thread.
 const OFFLOAD_STEPS: usize = 16;
 /// Maximum number of attempts at a read that snapshot installations keep invalidating.
@@ -33,44 +39,78 @@ pub enum ScanError {
     /// The state store lacks values that the index lists.
     #[error("the state store is missing values that the index refers to")]
     HistoryLost,
+    /// The member is overloaded.
+    #[error("too many requests")]
+    TooManyRequests,
+}
+
+impl From<Shed> for ScanError {
+    fn from(Shed: Shed) -> Self {
+        Self::TooManyRequests
+    }
 }
 
 /// Runs a scan: begins it under the state's lock, pins its revision, advances it in steps, and finishes it outside the lock.
-/// Restarts if the state was replaced in the meantime. Evaluates to the result and the store's revision when the scan began.
+/// Restarts if it has to queue for its [`ReadTicket`], or if the state was replaced in the meantime. `$is_heavy` says that beginning
+/// may take long. Evaluates to the result and the store's revision when the scan began.
 macro_rules! scan {
-    ($core:expr, $begin:expr, $oldest:ident, $first:expr) => {{
+    ($core:expr, $ticket:expr, $is_heavy:expr, $begin:expr, $oldest:ident, $bytes:expr, $first:expr) => {{
         let core: &Core = $core;
+        let ticket: &mut ReadTicket<'_> = $ticket;
         let history = core.history();
         let mut attempts = 0;
-        loop {
+        'restart: loop {
+            ticket.wait().await?;
+            if $is_heavy {
+                core_thread::offload().await;
+            }
             let view = history.view();
             let begun = {
                 let state = core.state().read();
                 $begin(&*state, &view).map(|mut scan| {
                     let pin = core.pins().pin(scan.$oldest());
-                    let visited = scan.step(&state, $first);
+                    // A limited read probes its size, so that it wastes little work if it must queue.
+                    let stride = if ticket.is_limited() { PROBE_KEYS } else { $first };
+                    let (mut keys, mut visited) = (0, false);
+                    while !visited && keys < $first {
+                        visited = scan.step(&state, stride);
+                        keys += stride;
+                        if !ticket.try_grow(keys, $bytes(&scan)) || $bytes(&scan) > FIRST_BYTES {
+                            break;
+                        }
+                    }
                     let generation = history.ring().generation();
-                    (scan, visited, state.revision(), pin, generation)
+                    (scan, keys, visited, state.revision(), pin, generation)
                 })
             };
             match begun {
-                Ok((mut scan, mut visited, revision, _pin, generation)) => {
-                    if !visited {
-                        core_thread::leave().await;
-                    }
-                    let mut steps = 0;
-                    while !visited {
-                        steps += 1;
-                        tokio::task::yield_now().await;
+                Ok((mut scan, mut keys, mut visited, revision, _pin, generation)) => {
+                    loop {
+                        keys += if visited { 0 } else { STEP_KEYS };
+                        if !ticket.try_grow(keys, $bytes(&scan)) {
+                            continue 'restart;
+                        }
+                        // A bulk read pauses at least once. Otherwise no other read would find its seat taken, and all would
+                        // line up in the thread's run queue, ahead of urgent calls.
+                        if !visited || ticket.is_bulk() {
+                            core_thread::leave().await;
+                            ticket.pause().await;
+                        }
+                        if visited {
+                            break;
+                        }
                         visited = scan.step(&core.state().read(), STEP_KEYS);
+                    }
+                    if !ticket.try_reserve($bytes(&scan)) {
+                        continue 'restart;
                     }
                     if !scan.fetch(&view, 0) {
                         core_thread::leave().await;
                     }
                     while !scan.fetch(&view, STEP_VALUES) {
-                        tokio::task::yield_now().await;
+                        ticket.pause().await;
                     }
-                    if steps > OFFLOAD_STEPS {
+                    if keys > $first + OFFLOAD_STEPS * STEP_KEYS {
                         core_thread::offload().await;
                     }
                     let found = scan.finish(&view);
@@ -92,8 +132,7 @@ macro_rules! scan {
     }};
 }
 
-/// Reads a range from this member's state on behalf of `caller`. Returns the response without a header, and the current revision
-/// for that header.
+/// Like [`range_with`], for a read that is part of a recipe and must not be queued or shed.
 ///
 /// # Errors
 /// The caller lacks permission, or the revision is compacted or in the future.
@@ -102,14 +141,32 @@ pub async fn range(
     caller: &Caller,
     request: &RangeRequest,
 ) -> Result<(RangeResponse, i64), ScanError> {
+    range_with(core, caller, request, &mut ReadTicket::default()).await
+}
+
+/// Reads a range from this member's state on behalf of `caller`. Returns the response without a header, and the current revision
+/// for that header.
+///
+/// # Errors
+/// The caller lacks permission, the revision is compacted or in the future, or the read was shed.
+pub async fn range_with(
+    core: &Core,
+    caller: &Caller,
+    request: &RangeRequest,
+    ticket: &mut ReadTicket<'_>,
+) -> Result<(RangeResponse, i64), ScanError> {
+    let begin = |state: &State, _: &HistoryView<'_>| {
+        core.recheck_credentials(caller)?;
+        state.may_read(Some(caller), request)?;
+        state.begin_range(request)
+    };
     scan!(
         core,
-        |state: &State, _: &HistoryView<'_>| {
-            core.recheck_credentials(caller)?;
-            state.may_read(Some(caller), request)?;
-            state.begin_range(request)
-        },
+        ticket,
+        false,
+        begin,
         revision,
+        RangeScan::bytes,
         FIRST_KEYS
     )
 }
@@ -124,11 +181,20 @@ pub async fn pair(core: &Core, key: &Bytes) -> Result<Option<KeyValue>, ScanErro
         ..RangeRequest::default()
     };
     let begin = |state: &State, _: &HistoryView<'_>| state.begin_range(&request);
-    let found: Result<(RangeResponse, i64), ScanError> = scan!(core, begin, revision, FIRST_KEYS);
+    let mut ticket = ReadTicket::default();
+    let found: Result<(RangeResponse, i64), ScanError> = scan!(
+        core,
+        &mut ticket,
+        false,
+        begin,
+        revision,
+        RangeScan::bytes,
+        FIRST_KEYS
+    );
     Ok(found?.0.kvs.pop())
 }
 
-/// Runs a read-only transaction on this member's state at a single revision. Otherwise like [`range`].
+/// Like [`txn_with`], for a read that is part of a recipe and must not be queued or shed.
 ///
 /// # Errors
 /// The caller lacks permission, or a revision is compacted or in the future.
@@ -137,14 +203,37 @@ pub async fn txn(
     caller: &Caller,
     request: &TxnRequest,
 ) -> Result<(TxnResponse, i64), ScanError> {
+    txn_with(core, caller, request, &mut ReadTicket::default(), false).await
+}
+
+/// Runs a read-only transaction on this member's state at a single revision. `is_heavy` says that its conditions may take long to
+/// evaluate. Otherwise like [`range_with`].
+///
+/// # Errors
+/// The caller lacks permission, a revision is compacted or in the future, or the read was shed.
+pub async fn txn_with(
+    core: &Core,
+    caller: &Caller,
+    request: &TxnRequest,
+    ticket: &mut ReadTicket<'_>,
+    is_heavy: bool,
+) -> Result<(TxnResponse, i64), ScanError> {
+    if is_heavy {
+        // The scan waits for the seat if none is free.
+        ticket.try_grow(FIRST_KEYS + STEP_KEYS, 0);
+    }
+    let begin = |state: &State, view: &HistoryView<'_>| {
+        core.recheck_credentials(caller)?;
+        state.may_read_txn(Some(caller), request)?;
+        state.begin_txn(request, view)
+    };
     scan!(
         core,
-        |state: &State, view: &HistoryView<'_>| {
-            core.recheck_credentials(caller)?;
-            state.may_read_txn(Some(caller), request)?;
-            state.begin_txn(request, view)
-        },
+        ticket,
+        is_heavy,
+        begin,
         oldest,
+        TxnScan::bytes,
         FIRST_KEYS
     )
 }
@@ -154,10 +243,8 @@ pub async fn txn(
 /// # Errors
 /// The revision is compacted or in the future.
 pub async fn hash(core: &Core, revision: i64) -> Result<(HashKv, i64), ScanError> {
-    scan!(
-        core,
-        |state: &State, _: &HistoryView<'_>| state.begin_hash(revision),
-        oldest,
-        STEP_KEYS
-    )
+    let begin = |state: &State, _: &HistoryView<'_>| state.begin_hash(revision);
+    let bytes = |_: &HashScan| 0;
+    let mut ticket = ReadTicket::default();
+    scan!(core, &mut ticket, false, begin, oldest, bytes, STEP_KEYS)
 }

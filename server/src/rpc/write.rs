@@ -10,10 +10,11 @@ use super::error::RpcError;
 use super::{Limits, header, validate};
 use crate::base::core_thread;
 use crate::core::admission::{lease_cost, put_cost, txn_cost};
+use crate::core::overload::has_ranges;
 use crate::core::proposal::Proposal;
 
 /// A request that changes the state, with the checks that precede its proposal.
-pub(crate) trait Write: Proposal<Response: Message> {
+pub(crate) trait Write: Proposal<Response: Message> + Message + Clone {
     /// Estimated number of bytes that the request may add to the store.
     fn cost(&self) -> u64 {
         0
@@ -23,6 +24,11 @@ pub(crate) trait Write: Proposal<Response: Message> {
     /// administration, which must keep working then.
     fn priority(&self) -> Priority {
         Priority::Release
+    }
+
+    /// Whether applying the request visits a range of keys.
+    fn has_ranges(&self) -> bool {
+        false
     }
 
     /// Validates the request without reading the state.
@@ -46,10 +52,16 @@ impl Context {
         request: W,
     ) -> impl Future<Output = Result<W::Response, RpcError>> {
         async move {
-            self.admission.space(request.cost()).await?;
+            let priority = request.priority();
+            self.admission.space_for(request.cost(), priority).await?;
             request.validate(&self.limits)?;
-            self.admission.backlog()?;
+            let mut weight = request.cost().max(request.encoded_len() as u64);
+            if priority == Priority::Bulk && request.has_ranges() {
+                weight += self.core.weight_of_visits(request.clone().into_op());
+            }
+            let seat = self.core.admit_write(caller, priority, weight).await?;
             let committed = self.core.propose(caller, request).await?;
+            seat.committed(&self.core);
             let mut response = committed.response;
             *W::header(&mut response) = Some(header::at(&self.core, committed.revision));
             core_thread::leave_if_large(&response).await;
@@ -87,6 +99,10 @@ impl Write for pb::DeleteRangeRequest {
         Priority::of_delete(self)
     }
 
+    fn has_ranges(&self) -> bool {
+        !self.range_end.is_empty()
+    }
+
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
         validate::delete_range(self)
     }
@@ -101,6 +117,10 @@ impl Write for pb::TxnRequest {
 
     fn priority(&self) -> Priority {
         Priority::of_txn(self)
+    }
+
+    fn has_ranges(&self) -> bool {
+        has_ranges(self)
     }
 
     fn validate(&self, limits: &Limits) -> Result<(), RpcError> {

@@ -64,6 +64,11 @@ impl TxnScan {
         revisions.min().unwrap_or(self.revision)
     }
 
+    /// Returns the sum of the ranges' [`RangeScan::bytes`].
+    pub fn bytes(&self) -> usize {
+        self.ranges.iter().flatten().map(RangeScan::bytes).sum()
+    }
+
     /// Visits more keys, up to `max_keys` of each range. True once there is nothing left to visit.
     pub fn step(&mut self, state: &State, max_keys: usize) -> bool {
         // Step every range, even after an unfinished one: the next write may give it more keys to visit.

@@ -1,12 +1,13 @@
 //! Gateway errors: gRPC statuses as HTTP responses, or as the last message of a stream.
 
 use http::StatusCode;
-use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
+use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http_body_util::{BodyExt, Full};
 use serde::Serialize;
 use tonic::{Code, Status};
 
 use crate::api::http::{Answer, BodyError};
+use crate::rpc::error::RpcError;
 
 /// The error with which a gateway call fails.
 #[derive(Debug)]
@@ -77,6 +78,9 @@ impl CallError {
                     headers.insert(WWW_AUTHENTICATE, message);
                 }
             }
+            StatusCode::TOO_MANY_REQUESTS if is_shed(&self.message) => {
+                headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+            }
             // The rest of the request may never arrive. Over HTTP/2, hyper strips this header and the connection stays open.
             StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT => {
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -90,7 +94,10 @@ impl CallError {
 impl From<Status> for CallError {
     fn from(status: Status) -> Self {
         Self {
-            status: http_status(status.code()),
+            status: match is_shed(status.message()) {
+                true => StatusCode::TOO_MANY_REQUESTS,
+                false => http_status(status.code()),
+            },
             code: status.code(),
             message: status.message().to_owned(),
         }
@@ -112,6 +119,12 @@ impl From<BodyError> for CallError {
     }
 }
 
+/// Whether an error means that the request had no effect and may succeed soon. The gRPC code does not tell.
+fn is_shed(message: &str) -> bool {
+    message == RpcError::TooManyRequests.wire().1
+        || message.starts_with("baton: rate limit exceeded")
+}
+
 /// Maps a gRPC code to an HTTP status, as etcd's gateway does since 3.6.
 fn http_status(code: Code) -> StatusCode {
     match code {
@@ -130,5 +143,17 @@ fn http_status(code: Code) -> StatusCode {
         Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
         Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shed_request_is_told_to_retry_later() {
+        let answer = CallError::from(Status::from(RpcError::TooManyRequests)).into_response(false);
+        assert_eq!(answer.status(), StatusCode::TOO_MANY_REQUESTS);
+        assert_eq!(answer.headers()[RETRY_AFTER], "1");
     }
 }

@@ -61,14 +61,11 @@ impl Election {
         caller: &Caller,
         leader: Option<pb::LeaderKey>,
     ) -> Result<i64, RpcError> {
-        let Context {
-            core, admission, ..
-        } = &self.coordinator.rpc;
+        let core = self.coordinator.core();
         let leader = leader.ok_or(RpcError::LeaderNotProvided)?;
         if leader.key.is_empty() {
             return Err(RpcError::KeyNotProvided);
         }
-        admission.backlog()?;
         let delete = txn::delete_if_created(&leader.key, leader.rev);
         Ok(core.propose(caller, delete).await?.revision)
     }

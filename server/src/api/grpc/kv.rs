@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::core::Core;
+use crate::core::overload::Reservation;
 use crate::core::scan;
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
@@ -43,7 +44,7 @@ impl Kv {
     }
 
     /// Admits a write and attaches its idempotency key, if any.
-    fn admit<T>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
+    fn admit<T: 'static>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
         Ok(Caller {
             retry_id: metadata::request_id(request.metadata())?,
             ..self.rpc.admit(request)?
@@ -54,25 +55,26 @@ impl Kv {
         &self,
         caller: &Caller,
         request: &pb::RangeRequest,
-    ) -> Result<pb::RangeResponse, RpcError> {
+    ) -> Result<(pb::RangeResponse, Option<Reservation>), RpcError> {
         let core = &self.rpc.core;
         if !request.serializable && !planted(Mutant::LocalReads) {
             core.read_barrier().await?;
         }
         self.ranges.increment(1);
         let started = Instant::now();
-        let found = scan::range(core, caller, request).await;
+        let mut ticket = core.read_ticket(caller);
+        let found = scan::range_with(core, caller, request, &mut ticket).await;
         self.range_times[usize::from(found.is_ok())].record(started.elapsed());
         let (mut response, revision) = found?;
         response.header = Some(header::at(core, revision));
-        Ok(response)
+        Ok((response, ticket.finish()))
     }
 
     async fn read_txn(
         &self,
         caller: &Caller,
         request: &pb::TxnRequest,
-    ) -> Result<pb::TxnResponse, RpcError> {
+    ) -> Result<(pb::TxnResponse, Option<Reservation>), RpcError> {
         let Context { core, limits, .. } = &self.rpc;
         validate::txn(request, limits.max_txn_ops)?;
         // Comparing a value may require a disk read.
@@ -89,14 +91,24 @@ impl Kv {
         if !is_serializable && !planted(Mutant::LocalReads) {
             core.read_barrier().await?;
         }
-        if !is_brief && is_heavy(core, request) {
-            core_thread::offload().await;
-        }
-        let (mut response, revision) = scan::txn(core, caller, request).await?;
+        let is_heavy = !is_brief && is_heavy(core, request);
+        let mut ticket = core.read_ticket(caller);
+        let (mut response, revision) =
+            scan::txn_with(core, caller, request, &mut ticket, is_heavy).await?;
+        let reservation = ticket.finish();
         response.header = Some(header::at(core, revision));
         core_thread::leave_if_large(&response).await;
-        Ok(response)
+        Ok((response, reservation))
     }
+}
+
+/// Builds a response that holds `reservation` until it is sent.
+fn respond<T>(message: T, reservation: Option<Reservation>) -> Response<T> {
+    let mut response = Response::new(message);
+    if let Some(reservation) = reservation {
+        response.extensions_mut().insert(reservation);
+    }
+    response
 }
 
 /// Whether a read-only transaction may take long to start: its comparisons are evaluated in one step.
@@ -131,9 +143,9 @@ impl pb::kv_server::Kv for Kv {
         let result = self.read(&caller, &request).await;
         core.request_times()
             .record("Range", result.is_ok(), started);
-        let response = result?;
+        let (response, reservation) = result?;
         core_thread::leave_if_large(&response).await;
-        Ok(Response::new(response))
+        Ok(respond(response, reservation))
     }
 
     type RangeStreamStream =
@@ -147,10 +159,10 @@ impl pb::kv_server::Kv for Kv {
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let request = request.into_inner();
         validate::range_stream(&request)?;
-        let response = self.read(&caller, &request).await?;
+        let (response, reservation) = self.read(&caller, &request).await?;
         let chunks = chunks(response, self.rpc.limits.max_request_bytes);
         let chunks: Vec<_> = chunks.into_iter().map(Ok).collect();
-        Ok(Response::new(tokio_stream::iter(chunks)))
+        Ok(respond(tokio_stream::iter(chunks), reservation))
     }
 
     async fn put(
@@ -168,7 +180,8 @@ impl pb::kv_server::Kv for Kv {
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let caller = self.admit(&request)?;
         let response = self.rpc.write(&caller, request.into_inner()).await?;
-        Ok(Response::new(response))
+        let reservation = self.rpc.core.charge_response(response.encoded_len());
+        Ok(respond(response, reservation))
     }
 
     async fn txn(
@@ -180,8 +193,12 @@ impl pb::kv_server::Kv for Kv {
         if !caller.retry_id.is_empty() && reads_history(&request) {
             return Err(RpcError::RetryReadsHistory.into());
         }
-        let response = match State::is_write_txn(&request) {
-            true => self.rpc.write(&caller, request).await?,
+        let (response, reservation) = match State::is_write_txn(&request) {
+            true => {
+                let response = self.rpc.write(&caller, request).await?;
+                let reservation = self.rpc.core.charge_response(response.encoded_len());
+                (response, reservation)
+            }
             false => {
                 let started = Instant::now();
                 let result = self.read_txn(&caller, &request).await;
@@ -191,7 +208,7 @@ impl pb::kv_server::Kv for Kv {
             }
         };
         self.txns.increment(1);
-        Ok(Response::new(response))
+        Ok(respond(response, reservation))
     }
 
     async fn compact(

@@ -48,7 +48,6 @@ impl Lock {
         if key.is_empty() {
             return Err(RpcError::KeyNotProvided);
         }
-        self.coordinator.rpc.admission.backlog()?;
         // Check first, so that the response does not reveal whether the key exists.
         self.coordinator
             .core()

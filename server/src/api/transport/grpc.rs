@@ -220,7 +220,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Counting<B> {
 
 /// Maximum response bytes passed to h2 at a time. h2 reserves connection window for all the data that it is given, so larger
 /// pieces would delay small responses.
-const PIECE_BYTES: usize = 16 << 10;
+pub(super) const PIECE_BYTES: usize = 16 << 10;
 
 /// A response body that records metrics as it is sent. Dropping it before its end counts the call as canceled.
 pub(super) struct Counted {

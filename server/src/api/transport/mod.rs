@@ -4,6 +4,7 @@
 //! This module deals in bytes, paths and status codes; request semantics belong to the handlers.
 
 mod authority;
+mod budgeted_body;
 mod connection_limit;
 mod grpc;
 mod listen;
@@ -41,12 +42,14 @@ use super::http::{Encrypted, Handler, Paths, RequestBody, UpgradeGuard};
 pub use crate::auth::ClientCertificate;
 use crate::base::ack_timeout::AckTimeout;
 use crate::config::Config;
+use crate::core::overload::Reservation;
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
 
 use authority::Repaired;
 #[cfg(fuzzing)]
 pub use authority::fuzz;
+use budgeted_body::BudgetedBody;
 use connection_limit::{CallInProgress, Slot};
 pub use connection_limit::{ConnectionLimiter, TooFewFiles};
 use listen::Socket;
@@ -368,12 +371,13 @@ where
             true => Either::Left(ready(refuse(is_grpc(&request)))),
             false => Either::Right(answer(protocols, &handlers, request)),
         };
-        Either::Right(answer.map(move |answer| {
+        Either::Right(answer.map(move |mut answer| {
+            let reservation = answer.extensions_mut().remove::<Reservation>();
             if let Some(max) = answer.extensions().get::<AckTimeout>() {
                 ack_timeout.limit(*max);
             }
-            Ok(answer.map(|content| Body {
-                content,
+            Ok(answer.map(|content: Content| Body {
+                content: content.within(reservation),
                 _call: call,
             }))
         }))
@@ -499,6 +503,19 @@ struct Body {
 enum Content {
     Grpc(grpc::Counted),
     Http(UnsyncBoxBody<Bytes, Infallible>),
+    Budgeted(BudgetedBody),
+}
+
+impl Content {
+    /// Makes the body hold its `reservation` until it is written.
+    fn within(self, reservation: Option<Reservation>) -> Self {
+        let (body, reservation) = match (self, reservation) {
+            (Self::Grpc(body), Some(reservation)) => (tonic::body::Body::new(body), reservation),
+            (Self::Http(body), Some(reservation)) => (tonic::body::Body::new(body), reservation),
+            (content, _) => return content,
+        };
+        Self::Budgeted(BudgetedBody::new(body, reservation))
+    }
 }
 
 impl hyper::body::Body for Body {
@@ -511,6 +528,7 @@ impl hyper::body::Body for Body {
     ) -> Poll<Option<Result<Frame<Bytes>, tonic::Status>>> {
         match &mut self.get_mut().content {
             Content::Grpc(body) => Pin::new(body).poll_frame(context),
+            Content::Budgeted(body) => Pin::new(body).poll_frame(context),
             Content::Http(body) => Pin::new(body)
                 .poll_frame(context)
                 .map_err(|never| match never {}),
@@ -521,6 +539,7 @@ impl hyper::body::Body for Body {
         match &self.content {
             Content::Grpc(body) => body.is_end_stream(),
             Content::Http(body) => body.is_end_stream(),
+            Content::Budgeted(body) => body.is_end_stream(),
         }
     }
 
@@ -528,6 +547,7 @@ impl hyper::body::Body for Body {
         match &self.content {
             Content::Grpc(body) => body.size_hint(),
             Content::Http(body) => body.size_hint(),
+            Content::Budgeted(body) => body.size_hint(),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, V2Action, V2Change, V2Event, V2Node};
+use baton_recipes_core::priority::Priority;
 use baton_state_machine::Response;
 use baton_state_machine::v2::Listing;
 use bytes::Bytes;
@@ -234,7 +235,9 @@ impl V2 {
             let cost = pair_cost(above + 2 * (change.key.len() + change.value.len()));
             self.admission.space(cost).await.map_err(raft_error)?;
         }
-        self.admission.backlog().map_err(raft_error)?;
+        let bytes = pair_cost(change.key.len() + change.value.len());
+        let seat = self.core.admit_write(caller, Priority::Bulk, bytes).await;
+        let _seat = seat.map_err(raft_error)?;
         let committed = self.core.propose(caller, change).await;
         committed.map_err(raft_error)?.response
     }

@@ -29,7 +29,9 @@ impl Queue {
         };
         let request = dead_letters(&self.keys, Some(after).filter(|id| !id.is_empty()), limit);
         coordinator.core().read_barrier().await?;
-        let (entries, _) = scan::range(coordinator.core(), caller, &request).await?;
+        let core = coordinator.core();
+        let mut ticket = core.read_ticket(caller);
+        let (entries, _) = scan::range_with(core, caller, &request, &mut ticket).await?;
         let mut dead = Vec::new();
         for entry in entries.kvs {
             let Some(id) = self.keys.id(Dir::Dead, &entry.key) else {

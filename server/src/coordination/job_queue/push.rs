@@ -60,9 +60,12 @@ impl Queue {
             let capacity = if number == 0 { capacity } else { 0 };
             let caller = part(caller, number);
             let batch = self.push_batch(coordinator, &caller, &jobs, capacity);
-            let (random, response) = coordinator
-                .deduplicate_with(&caller, dedup::txn, batch)
-                .await?;
+            let outcome = coordinator.deduplicate_with(&caller, dedup::txn, batch);
+            let (random, response) = outcome.await.map_err(|error| match error {
+                // That error promises that nothing was pushed.
+                RpcError::TooManyRequests if number > 0 => RpcError::Timeout,
+                error => error,
+            })?;
             if random == FULL {
                 return Err(RpcError::QueueFull);
             }

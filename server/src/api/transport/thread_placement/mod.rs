@@ -404,7 +404,9 @@ impl Future for PlacedTask {
             false => Thread::Rpc,
         };
         let begun = is_on_core.then(Instant::now);
-        let (done, requests) = core_thread::visit(thread, || work.as_mut().poll(context));
+        let connection = core_thread::NO_CONNECTION + 1 + this.placement.number;
+        let (done, requests) =
+            core_thread::visit(thread, connection, || work.as_mut().poll(context));
         if begun.is_some_and(|begun| begun.elapsed() > BRIEF_POLL_MAX) {
             this.placement
                 .brief_calls

@@ -1,0 +1,232 @@
+//! Admission of reads by the work that they turn out to need.
+//!
+//! A read starts without permission. As it grows, it needs a seat, and room in the response budget before it fetches its values.
+//! If either is unavailable, the read discards its progress, queues, and starts over. A queued read thus holds no memory and pins no
+//! revision. A seated read never waits for the budget, so the pools cannot deadlock.
+
+use std::sync::Arc;
+
+use baton_proto::log::Caller;
+
+use super::{MEDIUM_READ, Overload, Pool, SMALL_READ, Size, TIGHT_SMALL_BYTES, flow_of};
+use crate::base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
+use crate::base::{core_thread, cpu_pressure};
+use crate::core::Core;
+
+/// A response's share of the budget. As a response extension, it lasts until the transport has written the body.
+#[derive(Clone, Debug)]
+pub struct Reservation {
+    _permit: Arc<Permit>,
+    budget: Arc<FairSemaphore>,
+}
+
+impl Reservation {
+    /// Whether other responses are waiting for the budget.
+    pub fn is_contended(&self) -> bool {
+        self.budget.has_waiters()
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    #[default]
+    Small,
+    Medium,
+    Large,
+}
+
+/// The permits of one read. The default ticket is exempt from all limits: it is for the reads that coordination itself makes.
+#[derive(Default)]
+pub struct ReadTicket<'a> {
+    limited: Option<(&'a Overload, Flow<'a>)>,
+    class: Class,
+    seat: Option<Permit>,
+    /// Bytes that the budget could not cover at once.
+    wanted_bytes: u64,
+    reserved: Option<Permit>,
+}
+
+impl Core {
+    /// Returns the ticket for a read whose size the client controls.
+    pub fn read_ticket<'a>(&'a self, caller: &'a Caller) -> ReadTicket<'a> {
+        self.shared.overload.ticket(flow_of(caller))
+    }
+
+    /// Charges an existing response to the budget, if it is large. The response to a write cannot wait for room, but can make
+    /// reads wait.
+    pub fn charge_response(&self, bytes: usize) -> Option<Reservation> {
+        let overload = &self.shared.overload;
+        let charge = || overload.responses.semaphore.overdraw(bytes as u64);
+        (bytes > TIGHT_SMALL_BYTES).then(|| overload.reservation(charge()))
+    }
+}
+
+impl Overload {
+    fn ticket<'a>(&'a self, flow: Flow<'a>) -> ReadTicket<'a> {
+        ReadTicket {
+            limited: Some((self, flow)),
+            ..ReadTicket::default()
+        }
+    }
+
+    fn class_of(&self, keys: usize, bytes: usize) -> Class {
+        let exceeds = |size: Size| keys > size.keys || bytes > size.bytes;
+        if exceeds(MEDIUM_READ) {
+            Class::Large
+        } else if exceeds(SMALL_READ) || bytes > TIGHT_SMALL_BYTES && self.lock_traffic.is_recent()
+        {
+            Class::Medium
+        } else {
+            Class::Small
+        }
+    }
+
+    fn seats(&self, class: Class) -> Option<&Pool> {
+        match class {
+            Class::Small => None,
+            Class::Medium => Some(&self.medium_reads),
+            Class::Large => Some(&self.large_reads),
+        }
+    }
+
+    fn reservation(&self, permit: Permit) -> Reservation {
+        Reservation {
+            _permit: Arc::new(permit),
+            budget: Arc::clone(&self.responses.semaphore),
+        }
+    }
+}
+
+impl ReadTicket<'_> {
+    /// Whether the read is subject to the limits.
+    pub fn is_limited(&self) -> bool {
+        self.limited.is_some()
+    }
+
+    /// Whether the read counts as bulk work.
+    pub fn is_bulk(&self) -> bool {
+        self.class != Class::Small
+    }
+
+    /// Tries to get the seat for a read that has visited `keys` and selected `bytes`. If this fails, the read must
+    /// [wait](Self::wait) and start over.
+    pub fn try_grow(&mut self, keys: usize, bytes: usize) -> bool {
+        let Some((overload, _)) = self.limited else {
+            return true;
+        };
+        let class = overload.class_of(keys, bytes);
+        if class > self.class {
+            self.class = class;
+            let pool = overload.seats(class);
+            self.seat = pool.and_then(|pool| pool.semaphore.try_acquire(1));
+        }
+        !self.lacks_seat()
+    }
+
+    /// Tries to reserve room for a response. If this fails, the read must [wait](Self::wait) and start over.
+    pub fn try_reserve(&mut self, bytes: usize) -> bool {
+        let Some((overload, _)) = self.limited.filter(|_| bytes > TIGHT_SMALL_BYTES) else {
+            return true;
+        };
+        let (budget, bytes) = (&overload.responses.semaphore, bytes as u64);
+        self.reserved = match self.reserved {
+            // The read has had its turn, even if the range has grown since.
+            Some(_) => Some(budget.overdraw(bytes)),
+            None => budget.try_acquire(bytes),
+        };
+        if self.reserved.is_none() {
+            (self.wanted_bytes, self.seat) = (bytes, None);
+        }
+        self.reserved.is_some()
+    }
+
+    fn lacks_seat(&self) -> bool {
+        self.is_bulk() && self.seat.is_none()
+    }
+
+    /// Queues for whatever the read was denied.
+    ///
+    /// # Errors
+    /// The read was shed.
+    pub async fn wait(&mut self) -> Result<(), Shed> {
+        let Some((overload, flow)) = self.limited else {
+            return Ok(());
+        };
+        // The waits are boxed, so that a small read reserves no space for them.
+        if self.wanted_bytes > 0 && self.reserved.is_none() {
+            let room = overload.queue(&overload.responses, flow, self.wanted_bytes);
+            self.reserved = Some(Box::pin(room).await?);
+        }
+        if let Some(pool) = overload.seats(self.class).filter(|_| self.seat.is_none()) {
+            self.seat = Some(Box::pin(overload.queue(pool, flow, 1)).await?);
+        }
+        Ok(())
+    }
+
+    /// Lets other tasks run between two steps. During lock traffic, a bulk read also makes way for other threads.
+    pub async fn pause(&self) {
+        let must_rest = self.limited.is_some_and(|(overload, flow)| {
+            // A simulation has no connections.
+            flow.connection != core_thread::NO_CONNECTION
+                && self.is_bulk()
+                && overload.lock_traffic.is_recent()
+        });
+        match must_rest.then(cpu_pressure::rest_until).flatten() {
+            Some(until) => Box::pin(tokio::time::sleep_until(until)).await,
+            None => tokio::task::yield_now().await,
+        }
+    }
+
+    /// Releases the seat, and returns the reservation of a large response.
+    pub fn finish(self) -> Option<Reservation> {
+        Some(self.limited?.0.reservation(self.reserved?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+
+    use super::super::{READ_SEATS_MIN, RESPONSE_BYTES};
+    use super::*;
+
+    const FLOW: Flow<'_> = Flow {
+        user: "",
+        connection: 1,
+    };
+    const HUGE: usize = 2 * RESPONSE_BYTES as usize;
+
+    #[tokio::test(start_paused = true)]
+    async fn smaller_reads_do_not_wait_for_larger_ones() {
+        let overload = Overload::new(Arc::default(), Duration::MAX);
+        let mut seated = Vec::new();
+        for keys in [MEDIUM_READ.keys + 1, SMALL_READ.keys + 1] {
+            for _ in 0..READ_SEATS_MIN {
+                seated.push(overload.ticket(FLOW));
+                assert!(seated.last_mut().unwrap().try_grow(keys, 0));
+            }
+            assert!(!overload.ticket(FLOW).try_grow(keys, 0));
+        }
+        assert!(overload.ticket(FLOW).try_grow(SMALL_READ.keys, 1000));
+        assert!(ReadTicket::default().try_grow(usize::MAX, HUGE));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_waits_for_the_budget_without_a_seat() {
+        let overload = Overload::new(Arc::default(), Duration::MAX);
+        let mut first = overload.ticket(FLOW);
+        assert!(first.try_grow(0, HUGE) && first.try_reserve(HUGE));
+        let unsent = first.finish().unwrap();
+        let mut second = overload.ticket(FLOW);
+        assert!(second.try_grow(0, HUGE) && !second.try_reserve(HUGE));
+        assert!(second.seat.is_none());
+        let mut waiting = Box::pin(second.wait());
+        assert_eq!(waiting.as_mut().now_or_never(), None);
+        assert!(unsent.is_contended());
+        drop(unsent);
+        assert_eq!(waiting.await, Ok(()));
+        assert!(second.try_grow(0, HUGE) && second.try_reserve(HUGE));
+    }
+}
