@@ -2,6 +2,8 @@
 //!
 //! Behaviour that `batonctl` shares with other interfaces is tested in `conformance/`.
 
+#[path = "recipes/discovery.rs"]
+mod discovery;
 mod support;
 
 use std::collections::BTreeSet;

@@ -81,6 +81,19 @@ pub enum Error {
         /// Number of attempts made.
         tries: u32,
     },
+    /// A service or a group has too many entries to watch.
+    #[error(
+        "cannot watch {name:?}: it has {keys} keys, counting those of nested names, and the limit is {limit}; split it into \
+         several names"
+    )]
+    TooLargeToWatch {
+        /// Name of the service or group.
+        name: String,
+        /// Number of keys under the name.
+        keys: usize,
+        /// Maximum number of keys.
+        limit: usize,
+    },
     /// A request failed.
     #[error(transparent)]
     Client(#[from] baton_client::Error),

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use baton_client::Client;
+use baton_client::mvccpb::KeyValue;
+use baton_client::{Client, Get};
 use baton_recipes_core::discovery;
 use bytes::Bytes;
+use tokio::sync::watch;
 
+use crate::directory;
 use crate::name::{check_path, check_segment};
-use crate::presence::Presence;
+use crate::presence::{Listing, Presence};
 use crate::{Cache, Changes, Error, KeyChange};
 
 /// A group of processes that can list and watch each other.
@@ -52,11 +55,11 @@ impl Group {
     }
 
     /// Joins the group as `member`, publishing `value`, and returns once the member's key is written. The member stays until you
-    /// [leave](Membership::leave) or drop the membership. If its lease expires during an outage, the member rejoins as soon as a
+    /// [leave](Membership::leave) or drop the membership. If its key is deleted or its lease expires, the member rejoins as soon as a
     /// server is reachable.
     ///
     /// Use a name that is stable across restarts, so that a restarted member is not listed twice. If two processes use the same
-    /// name concurrently, the later one replaces the earlier one.
+    /// name concurrently, the later one replaces the earlier one, which rejoins when the later one has left.
     ///
     /// Cancel safe: dropping the future leaves no member behind.
     ///
@@ -67,29 +70,47 @@ impl Group {
         check_segment("group member name", member)?;
         let key = discovery::key(&self.name, member);
         let value = Bytes::copy_from_slice(value.as_ref());
-        let presence = Presence::begin(&self.client, key, value, self.ttl).await?;
+        let what = format!("member {member:?} of group {:?}", self.name);
+        let presence = Presence::begin(&self.client, key, what, value, self.ttl).await?;
         Ok(Membership { presence })
     }
 
     /// Lists the members and watches for changes.
     ///
     /// # Errors
-    /// [`Error::Client`] if the initial read fails. Later failures are retried in the background.
+    /// [`Error::TooLargeToWatch`] if the group has more than 100,000 members, [`Error::Client`] if the initial read fails. Later
+    /// failures are retried in the background.
     pub async fn members(&self) -> Result<GroupMembers, Error> {
         let prefix = discovery::prefix(&self.name);
-        let cache = Cache::open(&self.client, &prefix).await?;
+        let cache = directory::watch(&self.client, &self.name).await?;
         Ok(GroupMembers {
             prefix,
             changes: cache.changes(),
             cache,
+            is_new: true,
         })
     }
+
+    /// Returns the value of each current member, by name, with one linearizable read.
+    ///
+    /// # Errors
+    /// [`Error::Client`] if the read fails.
+    pub async fn list(&self) -> Result<BTreeMap<String, Bytes>, Error> {
+        let prefix = discovery::prefix(&self.name);
+        let found = self.client.get(Get::prefix(&prefix)).await?;
+        Ok(by_member(&prefix, found.kvs))
+    }
+}
+
+fn by_member(prefix: &str, pairs: Vec<KeyValue>) -> BTreeMap<String, Bytes> {
+    let member = |pair: KeyValue| Some((discovery::segment(prefix, &pair.key)?, pair.value));
+    pairs.into_iter().filter_map(member).collect()
 }
 
 /// The guard of a group membership. Dropping it leaves the group in the background.
 #[must_use = "the member leaves the group immediately when this is dropped"]
 pub struct Membership {
-    presence: Presence,
+    presence: Presence<Bytes>,
 }
 
 impl std::fmt::Debug for Membership {
@@ -99,7 +120,13 @@ impl std::fmt::Debug for Membership {
 }
 
 impl Membership {
-    /// Publishes a new value, and returns once it is written.
+    /// Returns a receiver that tells whether the member is in the group, and if not, why.
+    pub fn listing(&self) -> watch::Receiver<Listing> {
+        self.presence.listing()
+    }
+
+    /// Publishes a new value, and returns once it is written. While the member is [replaced](Listing::Replaced), returns at once
+    /// and keeps the value for when the member rejoins.
     ///
     /// Dropping the future doesn't stop the update.
     ///
@@ -107,7 +134,7 @@ impl Membership {
     /// [`Error::Client`] if the server rejects the request. The update is still retried in the background until it succeeds.
     pub async fn set_value(&self, value: impl AsRef<[u8]>) -> Result<(), Error> {
         let value = Bytes::copy_from_slice(value.as_ref());
-        self.presence.set(value).await
+        self.presence.update(move |old| *old = value).await
     }
 
     /// Leaves the group, and returns once the member's key is deleted.
@@ -151,14 +178,13 @@ pub struct GroupMembers {
     prefix: String,
     cache: Cache,
     changes: Changes,
+    is_new: bool,
 }
 
 impl GroupMembers {
     /// Returns the value of each current member, by name. Sends no request.
     pub fn all(&self) -> BTreeMap<String, Bytes> {
-        let pairs = self.cache.snapshot().pairs.into_iter();
-        let members = pairs.map(|pair| (discovery::id(&self.prefix, &pair.key), pair.value));
-        members.collect()
+        by_member(&self.prefix, self.cache.snapshot().pairs)
     }
 
     /// Returns the events since the last call. The first call returns all current members immediately, even if there are none;
@@ -168,16 +194,15 @@ impl GroupMembers {
     pub async fn next(&mut self) -> Vec<MemberEvent> {
         loop {
             let keys = self.changes.next().await.keys;
-            let is_nobody = keys.is_empty();
             let events: Vec<_> = keys.into_iter().filter_map(|key| self.event(key)).collect();
-            if is_nobody || !events.is_empty() {
+            if std::mem::take(&mut self.is_new) || !events.is_empty() {
                 return events;
             }
         }
     }
 
     fn event(&self, key: KeyChange) -> Option<MemberEvent> {
-        let member = discovery::id(&self.prefix, &key.key);
+        let member = discovery::segment(&self.prefix, &key.key)?;
         let value_before = key.before.map(|pair| pair.value);
         match key.now.map(|pair| pair.value) {
             None => Some(MemberEvent::Left { member }),

@@ -1,18 +1,20 @@
 //! `batonctl group`: joins, lists and watches groups.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-use baton_recipes::{Group as Named, GroupMembers, MemberEvent};
+use baton_recipes::{Group as Named, MemberEvent};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use futures_util::FutureExt;
 
-use super::presence::{DEREGISTRATION_TIMEOUT, while_registered};
+use super::presence::while_registered;
 use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
+use crate::output::{self, Column, Value, json_line, on_one_line, table_or_columns};
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 
@@ -34,10 +36,13 @@ pub enum Group {
     #[command(after_help = "\
 Prints one line for each current member, then one line whenever a member joins, changes its value
 or leaves. With -w json, prints the whole membership on one line, as `group list` does, and again
-after every change.")]
+after every change. A group of more than 100,000 members cannot be watched.")]
     Watch {
         /// Group name
         name: String,
+        /// With -w json, print only the changed members and the names of the removed ones after the first line
+        #[arg(long)]
+        changes: bool,
     },
 }
 
@@ -49,8 +54,9 @@ after every change.")]
 Without a command, the member stays in the group until batonctl is terminated.
 
 With a command, batonctl exits with the command's exit code. On SIGINT or SIGTERM, it leaves the
-group first and then forwards the signal. If the cluster becomes unreachable, the command keeps
-running and the member rejoins later.
+group first and then forwards the signal. If the cluster becomes unreachable or the member's key is
+deleted, the command keeps running and the member rejoins. If another process joins with the same
+name, this one rejoins when the other has left.
 
 Use a member name that is stable across restarts, so that a restarted process is not listed twice."
 )]
@@ -69,7 +75,7 @@ pub struct Join {
     /// enforces a minimum (2s by default)
     #[arg(long, default_value = "10", value_name = "TIME", value_parser = seconds)]
     ttl: Duration,
-    /// Print errors only
+    /// Print only errors, warnings and changes of state
     #[arg(short, long)]
     quiet: bool,
 }
@@ -79,10 +85,10 @@ impl Group {
         match self {
             Self::Join(join) => join.run(context).await,
             Self::List { name } => {
-                let members = Named::new(&context.client, &name)?.members().await?;
-                list(context, &name, &members)
+                let members = Named::new(&context.client, &name)?.list().await?;
+                list(context, &name, members)
             }
-            Self::Watch { name } => watch(context, &name).await,
+            Self::Watch { name, changes } => watch(context, &name, changes).await,
         }
     }
 }
@@ -94,29 +100,47 @@ impl Join {
         let joining = async {
             let membership = group.join(&self.member, self.value.as_bytes()).await?;
             reporter.report(format_args!("{:?} joined {:?}", self.member, self.name));
-            Ok(membership)
+            Ok(membership.leave().boxed_local())
         };
-        while_registered(&self.command, joining, async |membership| {
-            // If no server responds, the member is removed when its lease expires.
-            let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, membership.leave()).await;
-        })
-        .await
+        while_registered(context, &self.command, Duration::ZERO, joining).await
     }
 }
 
-fn list(context: &Context, name: &str, members: &GroupMembers) -> Result<()> {
-    let members: Vec<(String, Bytes)> = members.all().into_iter().collect();
+fn write_member(json: Value<'_>, (member, value): &(String, Bytes)) {
+    json.object(|json| {
+        json.field("member").text(member);
+        json.bytes("value", value);
+    });
+}
+
+fn print_changes(name: &str, is_snapshot: bool, events: Vec<MemberEvent>) -> Result<()> {
+    let (mut members, mut removed) = (Vec::new(), Vec::new());
+    for event in events {
+        match event {
+            MemberEvent::Joined { member, value } | MemberEvent::Updated { member, value } => {
+                members.push((member, value));
+            }
+            MemberEvent::Left { member } => removed.push(member),
+        }
+    }
+    json_line(|json| {
+        json.object(|json| {
+            json.field("name").text(name);
+            json.field("snapshot").plain(is_snapshot);
+            json.field("members").array(&members, write_member);
+            json.field("removed")
+                .array(&removed, |json, it| json.text(it));
+        });
+    })
+}
+
+fn list(context: &Context, name: &str, members: BTreeMap<String, Bytes>) -> Result<()> {
+    let members: Vec<(String, Bytes)> = members.into_iter().collect();
     if context.output.is_json() {
         return json_line(|json| {
             json.object(|json| {
                 json.field("name").text(name);
-                json.field("members")
-                    .array(&members, |json, (member, value)| {
-                        json.object(|json| {
-                            json.field("member").text(member);
-                            json.bytes("value", value);
-                        });
-                    });
+                json.field("members").array(&members, write_member);
             });
         });
     }
@@ -130,16 +154,21 @@ fn list(context: &Context, name: &str, members: &GroupMembers) -> Result<()> {
     table_or_columns(&context.output, &columns, rows.collect())
 }
 
-async fn watch(context: &Context, name: &str) -> Result<()> {
+async fn watch(context: &Context, name: &str, changes_only: bool) -> Result<()> {
     let mut signals = Signals::for_ignored_terminations()?;
-    let mut members = Named::new(&context.client, name)?.members().await?;
+    let group = Named::new(&context.client, name)?;
+    let mut members = group.members().await?;
+    let mut is_snapshot = true;
     loop {
         let events = tokio::select! {
             events = members.next() => events,
             signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
         };
         if context.output.is_json() {
-            list(context, name, &members)?;
+            match changes_only {
+                true => print_changes(name, std::mem::take(&mut is_snapshot), events)?,
+                false => list(context, name, members.all())?,
+            }
             continue;
         }
         let lines = events.into_iter().map(|event| {

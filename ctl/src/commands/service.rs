@@ -3,14 +3,16 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use baton_recipes::{Instance, Registration, Service as Named, Status};
+use baton_recipes::{Instance, InstanceChange, Service as Named, Status};
 use clap::{Args, Subcommand};
+use futures_util::FutureExt;
 
-use super::presence::{DEREGISTRATION_TIMEOUT, while_registered};
+use super::presence::while_registered;
+use super::probe;
 use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
-use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
+use crate::output::{self, Column, Value, json_line, on_one_line, table_or_columns};
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 
@@ -18,13 +20,13 @@ use crate::supervise::Reporter;
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  batonctl service register services/mail 10.0.0.7:8080 -- ./mail-server
+  batonctl service register services/mail 10.0.0.7:8080 --check-http /health -- ./mail-server
   batonctl service list services/mail
   curl \"http://$(batonctl service pick services/mail)/\"
   batonctl service drain services/mail 10.0.0.7:8080       # stop sending it new requests
   batonctl service watch services/mail")]
 pub enum Service {
-    Register(Register),
+    Register(Box<Register>),
     /// List the instances of a service
     List {
         /// Service name
@@ -41,22 +43,25 @@ Picks an instance at random, in proportion to its weight. Exits with code 75 if 
     #[command(after_help = "\
 Prints one line for each current instance, then one line whenever an instance is added, changed or
 removed. With -w json, prints all instances on one line, as `service list` does, and again after
-every change.")]
+every change. A service of more than 100,000 instances cannot be watched.")]
     Watch {
         /// Service name
         name: String,
+        /// With -w json, print only the changed instances and the IDs of the removed ones after the first line
+        #[arg(long)]
+        changes: bool,
     },
     /// Stop routing new requests to an instance without deregistering it
     #[command(after_help = "\
-Clients stop sending new requests to the instance, and in-flight requests complete. The instance's
-process is not notified. The instance becomes ready again if the process updates its own
-registration, or re-registers after losing contact with the cluster for longer than its TTL.")]
+Clients stop sending new requests to the instance, and in-flight requests complete. The drain lasts
+until --undo or until the instance deregisters, even if it has to register again in between. A
+process that replaces a drained instance inherits the drain.")]
     Drain {
         /// Service name
         name: String,
-        /// Address of the instance, or its ID if that differs from the address
+        /// Address of the instance, as `service list` shows it, or its ID
         instance: String,
-        /// Mark the instance as ready again
+        /// End the drain
         #[arg(long)]
         undo: bool,
     },
@@ -70,17 +75,25 @@ registration, or re-registers after losing contact with the cluster for longer t
 Without a command, the instance stays registered until batonctl is terminated.
 
 With a command, batonctl exits with the command's exit code. On SIGINT or SIGTERM, it deregisters
-the instance first and then forwards the signal. If the cluster becomes unreachable, the command
-keeps running and the instance is re-registered later."
+the instance, waits for --shutdown-delay, and then forwards the signal.
+
+If the cluster becomes unreachable or the instance's key is deleted, the command keeps running and
+the instance is registered again. If another process registers the same ID, this one is registered
+again when the other has deregistered.
+
+With a health check, the instance is listed as failing until the probe first passes."
 )]
 pub struct Register {
     /// Service name
     name: String,
-    /// Address of the instance, such as 10.0.0.7:8080
+    /// Address of the instance, such as 10.0.0.7:8080. Any text that its clients understand
     address: String,
     /// Command that serves the address
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
+    /// ID of the instance, which replaces any other instance with this ID [default: the address]
+    #[arg(long)]
+    id: Option<String>,
     /// Load-balancing weight relative to other instances; 0 receives no requests
     #[arg(long, default_value_t = 1)]
     weight: u32,
@@ -91,9 +104,15 @@ pub struct Register {
     /// enforces a minimum (2s by default)
     #[arg(long, default_value = "10", value_name = "TIME", value_parser = seconds)]
     ttl: Duration,
-    /// Print errors only
+    /// Time that the command keeps serving after a signal has deregistered it, so that clients see the change. A second signal
+    /// ends the delay
+    #[arg(long, default_value = "1s", value_name = "TIME", value_parser = seconds)]
+    shutdown_delay: Duration,
+    /// Print only errors, warnings and changes of state
     #[arg(short, long)]
     quiet: bool,
+    #[command(flatten)]
+    check: probe::Options,
 }
 
 fn pair(text: &str) -> std::result::Result<(String, String), String> {
@@ -118,25 +137,12 @@ impl Service {
                 })?;
                 output::print(format!("{}\n", instance.address))
             }
-            Self::Watch { name } => watch(context, &name).await,
+            Self::Watch { name, changes } => watch(context, &name, changes).await,
             Self::Drain {
                 name,
                 instance,
                 undo,
-            } => {
-                let (status, word) = match undo {
-                    true => (Status::Ready, "takes calls again"),
-                    false => (Status::Draining, "takes no new calls"),
-                };
-                let service = Named::new(&context.client, &name)?;
-                if !service.set_status(&instance, status).await? {
-                    return Err(Failure::error(format!(
-                        "service {name:?} has no instance {instance:?}: list the instances with batonctl service list {}",
-                        output::word(&name)
-                    )));
-                }
-                output::print(format!("{instance} {word}\n"))
-            }
+            } => drain(context, &name, &instance, undo).await,
         }
     }
 }
@@ -144,31 +150,61 @@ impl Service {
 impl Register {
     async fn run(self, context: &Context) -> Result<()> {
         let reporter = Reporter { quiet: self.quiet };
-        let instance = Instance::new(&self.address).weight(self.weight);
-        let metadata = self.metadata.into_iter();
-        let instance = metadata.fold(instance, |instance, (name, value)| {
-            instance.metadata(name, value)
-        });
+        let mut instance = Instance::new(&self.address).weight(self.weight);
+        instance.id = self.id.unwrap_or(instance.id);
+        instance.metadata.extend(self.metadata);
         let service = Named::new(&context.client, &self.name)?.ttl(self.ttl);
+        let check = self.check.health_check(&self.address)?;
         let registering = async {
-            let registration = service.register(instance).await?;
+            let registration = match check {
+                Some(check) => service.register_with_check(instance, check).await?,
+                None => service.register(instance).await?,
+            };
             reporter.report(format_args!(
                 "registered {:?} as an instance of {:?}",
                 self.address, self.name
             ));
-            Ok::<_, Failure>(registration)
+            Ok(registration.deregister().boxed_local())
         };
-        while_registered(&self.command, registering, deregister).await
+        while_registered(context, &self.command, self.shutdown_delay, registering).await
     }
 }
 
-/// If no server answers, the instance goes with its lease.
-async fn deregister(registration: Registration) {
-    let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, registration.deregister()).await;
+/// Drains or undrains every instance with the address `wanted`, or else the instance with that ID.
+async fn drain(context: &Context, name: &str, wanted: &str, undo: bool) -> Result<()> {
+    let service = Named::new(&context.client, name)?;
+    let all = service.list().await?;
+    let is_shown = |it: &&Instance| it.address == wanted || on_one_line(&it.address) == wanted;
+    let mut found: Vec<_> = all.iter().filter(is_shown).collect();
+    if found.is_empty() {
+        found.extend(all.iter().filter(|it| it.id == wanted));
+    }
+    let mut ids = Vec::new();
+    for instance in found {
+        let exists = match (undo, instance.status) {
+            (false, _) => service.set_status(&instance.id, Status::Draining).await?,
+            (true, Status::Draining) => service.set_status(&instance.id, Status::Ready).await?,
+            (true, _) => true,
+        };
+        ids.extend(exists.then_some(&instance.id));
+    }
+    if ids.is_empty() {
+        return Err(Failure::error(format!(
+            "service {name:?} has no instance {wanted:?}: list the instances with batonctl service list {}",
+            output::word(name)
+        )));
+    }
+    let is_failing = |it: &Instance| ids.contains(&&it.id) && it.status == Status::Failing;
+    let outcome = match undo {
+        false => "takes no new calls",
+        true if service.list().await?.iter().any(is_failing) => "is not drained, but is failing",
+        true => "takes calls again",
+    };
+    output::print(format!("{} {outcome}\n", on_one_line(wanted)))
 }
 
 async fn list(context: &Context, name: &str) -> Result<()> {
-    let instances = Named::new(&context.client, name)?.instances().await?.all();
+    let instances = Named::new(&context.client, name)?.list().await?;
     if context.output.is_json() {
         return print_json(name, &instances);
     }
@@ -196,50 +232,85 @@ async fn list(context: &Context, name: &str) -> Result<()> {
     table_or_columns(&context.output, &columns, rows.collect())
 }
 
+fn write_instance(json: Value<'_>, instance: &Instance) {
+    json.object(|json| {
+        json.field("id").text(&instance.id);
+        json.field("address").text(&instance.address);
+        json.field("status").text(&instance.status.to_string());
+        json.field("weight").plain(instance.weight);
+        json.field("metadata").object(|json| {
+            for (name, value) in &instance.metadata {
+                json.field(name).text(value);
+            }
+        });
+    });
+}
+
 fn print_json(name: &str, instances: &[Instance]) -> Result<()> {
     json_line(|json| {
         json.object(|json| {
             json.field("name").text(name);
-            json.field("instances").array(instances, |json, instance| {
-                json.object(|json| {
-                    json.field("id").text(&instance.id);
-                    json.field("address").text(&instance.address);
-                    json.field("status").text(&instance.status.to_string());
-                    json.field("weight").plain(instance.weight);
-                    json.field("metadata").object(|json| {
-                        for (name, value) in &instance.metadata {
-                            json.field(name).text(value);
-                        }
-                    });
-                });
-            });
+            json.field("instances").array(instances, write_instance);
         });
     })
 }
 
-async fn watch(context: &Context, name: &str) -> Result<()> {
+fn print_json_changes(name: &str, is_snapshot: bool, changes: Vec<InstanceChange>) -> Result<()> {
+    let (mut instances, mut removed) = (Vec::new(), Vec::new());
+    for change in changes {
+        match change.now {
+            Some(now) => instances.push(now),
+            None => removed.extend(change.before.map(|before| before.id)),
+        }
+    }
+    json_line(|json| {
+        json.object(|json| {
+            json.field("name").text(name);
+            json.field("snapshot").plain(is_snapshot);
+            json.field("instances").array(&instances, write_instance);
+            json.field("removed")
+                .array(&removed, |json, id| json.text(id));
+        });
+    })
+}
+
+fn print_changes(changes: &[InstanceChange]) -> Result<()> {
+    let now = changes.iter().filter_map(|change| change.now.as_ref());
+    let now = now.map(|it| (it.status.to_string(), &it.address));
+    let gone = changes.iter().filter_map(|change| {
+        let address = &change.before.as_ref()?.address;
+        let stays = change.now.as_ref().is_some_and(|it| it.address == *address);
+        (!stays).then(|| ("gone".to_owned(), address))
+    });
+    // Removals first: another instance may have taken over the address.
+    let lines = gone.chain(now);
+    let lines = lines.map(|(what, address)| format!("{what} {}\n", on_one_line(address)));
+    output::print(lines.collect::<String>())
+}
+
+async fn watch(context: &Context, name: &str, changes_only: bool) -> Result<()> {
     let mut signals = Signals::for_ignored_terminations()?;
-    let mut instances = Named::new(&context.client, name)?.instances().await?;
-    let mut before: Vec<Instance> = Vec::new();
-    loop {
-        let now = instances.all();
-        if context.output.is_json() {
-            print_json(name, &now)?;
-        } else {
-            let is_new = |instance: &&Instance| !before.contains(instance);
-            let added = now.iter().filter(is_new);
-            let added = added.map(|it| (it.status.to_string(), &it.address));
-            let is_gone = |old: &&Instance| now.iter().all(|instance| instance.id != old.id);
-            let removed = before.iter().filter(is_gone);
-            let removed = removed.map(|it| ("gone".to_owned(), &it.address));
-            let lines = added.chain(removed);
-            let lines = lines.map(|(what, address)| format!("{what} {}\n", on_one_line(address)));
-            output::print(lines.collect::<String>())?;
+    let service = Named::new(&context.client, name)?;
+    let watching = async {
+        if context.output.is_json() && !changes_only {
+            let mut instances = service.instances().await?;
+            loop {
+                print_json(name, &instances.all())?;
+                instances.changed().await;
+            }
         }
-        before = now;
-        tokio::select! {
-            () = instances.changed() => {}
-            signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
+        let mut subscription = service.changes().await?;
+        let mut is_snapshot = true;
+        loop {
+            let changes = subscription.next().await;
+            match context.output.is_json() {
+                true => print_json_changes(name, std::mem::take(&mut is_snapshot), changes)?,
+                false => print_changes(&changes)?,
+            }
         }
+    };
+    tokio::select! {
+        failed = watching => failed,
+        signal = signals.end() => Err(Failure::silent(exit_code_for(signal))),
     }
 }

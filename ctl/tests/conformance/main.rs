@@ -40,6 +40,7 @@ mod drivers {
 
 mod scenarios {
     mod compatibility;
+    mod discovery;
     mod job_queue;
     mod locks;
     mod shared_state;

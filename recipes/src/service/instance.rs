@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use baton_client::mvccpb::KeyValue;
 use baton_recipes_core::discovery::{self, Record};
-use bytes::Bytes;
 
 use crate::Error;
 
@@ -16,7 +16,7 @@ pub enum Status {
     Ready,
     /// The instance finishes its in-flight requests and accepts no new ones.
     Draining,
-    /// The instance has reported that it is currently unable to serve requests.
+    /// The instance is currently unable to serve requests, for example because its health check fails.
     Failing,
 }
 
@@ -40,7 +40,7 @@ impl std::fmt::Display for Status {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Instance {
-    /// The ID, which is unique within the service and is the last segment of the instance's key.
+    /// The ID, which is unique within the service. It may be any text.
     pub id: String,
     /// The network address, such as `10.0.0.7:8080`.
     pub address: String,
@@ -100,9 +100,17 @@ impl Instance {
         self
     }
 
+    /// Returns the weight if the instance is ready, and otherwise 0.
+    pub(super) fn effective_weight(&self) -> u32 {
+        match self.status {
+            Status::Ready => self.weight,
+            _ => 0,
+        }
+    }
+
     /// # Errors
     /// [`Error::Invalid`] if the instance has no address.
-    pub(super) fn encode(&self) -> Result<Bytes, Error> {
+    pub(super) fn record(&self) -> Result<Record, Error> {
         let status = match self.status {
             Status::Ready => discovery::Status::Ready,
             Status::Draining => discovery::Status::Draining,
@@ -115,7 +123,7 @@ impl Instance {
             status: status.into(),
             metadata: self.metadata.clone(),
         });
-        record.as_ref().map(Record::encode).ok_or_else(|| {
+        record.ok_or_else(|| {
             Error::Invalid(
                 "instance address must not be empty: use an address such as 10.0.0.7:8080"
                     .to_owned(),
@@ -123,9 +131,9 @@ impl Instance {
         })
     }
 
-    /// Returns `None` if the value is not a valid instance.
-    pub(super) fn decode(id: &str, value: &[u8]) -> Option<Self> {
-        let stored = Record::decode(value)?.into_instance(id.to_owned())?;
+    /// Returns `None` if the pair is not a valid instance of the service with this prefix.
+    pub(super) fn decode(prefix: &str, pair: &KeyValue) -> Option<Self> {
+        let stored = Record::decode(&pair.value)?.into_instance(prefix, &pair.key)?;
         Some(Self {
             status: match stored.status() {
                 discovery::Status::Ready => Status::Ready,
@@ -152,8 +160,12 @@ mod tests {
             .metadata("zone", "b");
         for status in [Status::Ready, Status::Draining, Status::Failing] {
             let instance = instance.clone().status(status);
-            let stored = instance.encode().unwrap();
-            assert_eq!(Instance::decode("a", &stored), Some(instance));
+            let stored = KeyValue {
+                key: "s/a".into(),
+                value: instance.record().unwrap().encode(),
+                ..KeyValue::default()
+            };
+            assert_eq!(Instance::decode("s/", &stored), Some(instance));
         }
     }
 }

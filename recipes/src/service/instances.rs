@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use baton_client::Client;
 use baton_client::simulation::chance;
 use baton_recipes_core::discovery;
+use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::{Instance, Status};
+use super::changes::{InstanceChange, InstanceChanges};
+use super::instance::Instance;
 use crate::task::Task;
-use crate::{Cache, Change, Changes, Error};
 
 /// A watched list of a service's instances. Reads send no request.
 ///
@@ -24,41 +24,55 @@ pub struct Instances {
     _task: Arc<Task>,
 }
 
-#[derive(Debug, Default, PartialEq)]
+/// The instances as an implicit binary tree, in which the children of node `i` are `2i + 1` and `2i + 2`. Both a change and a
+/// pick take logarithmic time.
+#[derive(Debug, Default)]
 struct View {
-    instances: Vec<Instance>,
-    /// Cumulative weights, parallel to `instances`. An instance that is not ready adds 0.
-    cumulative_weights: Vec<u64>,
+    nodes: Vec<Node>,
+    /// Index of each key's node.
+    by_key: BTreeMap<Bytes, usize>,
+}
+
+#[derive(Debug)]
+struct Node {
+    key: Bytes,
+    instance: Instance,
+    /// Effective weight of this node and its descendants.
+    total: u64,
 }
 
 impl std::fmt::Debug for Instances {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list()
-            .entries(&self.view.borrow().instances)
-            .finish()
+        f.debug_list().entries(self.all()).finish()
     }
 }
 
 impl Instances {
-    pub(super) async fn open(client: &Client, name: &str) -> Result<Self, Error> {
-        let prefix = discovery::prefix(name);
-        let mut changes = Cache::open(client, &prefix).await?.changes();
-        let mut registry = Registry {
-            prefix,
-            instances: BTreeMap::new(),
-        };
-        registry.apply(changes.next().await);
-        let (sender, view) = watch::channel(registry.view());
-        let task = Task::spawn(follow(registry, changes, sender));
-        Ok(Self {
+    pub(super) async fn follow(mut changes: InstanceChanges) -> Self {
+        let mut view = View::default();
+        view.apply(changes.next().await);
+        let (sender, view) = watch::channel(view);
+        let task = Task::spawn(async move {
+            loop {
+                let changes = changes.next().await;
+                sender.send_modify(|view| view.apply(changes));
+                tokio::time::sleep(discovery::UPDATE_INTERVAL).await;
+            }
+        });
+        Self {
             view,
             _task: Arc::new(task),
-        })
+        }
     }
 
-    /// Returns all instances, regardless of status, in ID order.
+    /// Returns a copy of all instances, regardless of status, in ID order. To process only the changes of a large service, use
+    /// [`Service::changes`](crate::Service::changes).
     pub fn all(&self) -> Vec<Instance> {
-        self.view.borrow().instances.clone()
+        let view = self.view.borrow();
+        let nodes = view.by_key.values().map(|at| &view.nodes[*at]);
+        let mut all: Vec<_> = nodes.map(|node| node.instance.clone()).collect();
+        all.sort_by(|a, b| a.id.cmp(&b.id));
+        all
     }
 
     /// Picks a ready instance by weighted random selection. Returns `None` if no ready instance has a nonzero weight.
@@ -79,88 +93,92 @@ impl Instances {
 
 impl View {
     fn pick(&self, random: u64) -> Option<&Instance> {
-        let total = self
-            .cumulative_weights
-            .last()
-            .copied()
-            .filter(|total| *total > 0)?;
-        let share = random % total;
-        let at = self
-            .cumulative_weights
-            .partition_point(|until| *until <= share);
-        self.instances.get(at)
-    }
-}
-
-struct Registry {
-    prefix: String,
-    instances: BTreeMap<String, Instance>,
-}
-
-impl Registry {
-    fn apply(&mut self, change: Change) {
-        for key in change.keys {
-            let id = discovery::id(&self.prefix, &key.key);
-            let now = key.now.as_ref();
-            let instance = now.and_then(|pair| Instance::decode(&id, &pair.value));
-            if let (Some(pair), None) = (now, &instance) {
-                let key = String::from_utf8_lossy(&pair.key);
-                tracing::warn!(%key, "skipping a key that is not a valid service instance");
-            }
-            match instance {
-                Some(instance) => self.instances.insert(id, instance),
-                None => self.instances.remove(&id),
+        let (mut at, mut share) = (0, random.checked_rem(self.total(0))?);
+        loop {
+            let instance = &self.nodes.get(at)?.instance;
+            let Some(below) = share.checked_sub(instance.effective_weight().into()) else {
+                return Some(instance);
+            };
+            let left = 2 * at + 1;
+            (at, share) = match below.checked_sub(self.total(left)) {
+                None => (left, below),
+                Some(rest) => (left + 1, rest),
             };
         }
     }
 
-    fn view(&self) -> View {
-        let mut total = 0;
-        let cumulative_weights = self.instances.values().map(|instance| {
-            if instance.status == Status::Ready {
-                total += u64::from(instance.weight);
+    fn total(&self, at: usize) -> u64 {
+        self.nodes.get(at).map_or(0, |node| node.total)
+    }
+
+    fn apply(&mut self, changes: Vec<InstanceChange>) {
+        for InstanceChange { key, now, .. } in changes {
+            self.remove(&key);
+            if let Some(instance) = now {
+                let at = self.nodes.len();
+                self.by_key.insert(key.clone(), at);
+                self.nodes.push(Node {
+                    key,
+                    instance,
+                    total: 0,
+                });
+                self.update_totals(at);
             }
-            total
-        });
-        View {
-            cumulative_weights: cumulative_weights.collect(),
-            instances: self.instances.values().cloned().collect(),
         }
     }
-}
 
-async fn follow(mut registry: Registry, mut changes: Changes, view: watch::Sender<View>) {
-    loop {
-        registry.apply(changes.next().await);
-        let new = registry.view();
-        view.send_if_modified(|view| {
-            let is_new = *view != new;
-            *view = new;
-            is_new
-        });
-        tokio::time::sleep(discovery::UPDATE_INTERVAL).await;
+    fn remove(&mut self, key: &Bytes) {
+        let Some(at) = self.by_key.remove(key) else {
+            return;
+        };
+        self.nodes.swap_remove(at);
+        if let Some(moved) = self.nodes.get(at) {
+            self.by_key.insert(moved.key.clone(), at);
+        }
+        self.update_totals(self.nodes.len());
+        self.update_totals(at);
+    }
+
+    /// Recomputes the totals from `at`, which may have been removed, up to the root.
+    fn update_totals(&mut self, at: usize) {
+        for at in std::iter::successors(Some(at), |at| Some(at.checked_sub(1)? / 2)) {
+            let below = self.total(2 * at + 1) + self.total(2 * at + 2);
+            if let Some(node) = self.nodes.get_mut(at) {
+                node.total = u64::from(node.instance.effective_weight()) + below;
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Status;
 
     #[test]
-    fn ready_instances_are_picked_in_proportion_to_their_weights() {
-        let instances = [
-            Instance::new("a"),
-            Instance::new("b").weight(0),
-            Instance::new("c").weight(3),
-            Instance::new("d").weight(9).status(Status::Draining),
-        ];
-        let registry = Registry {
-            prefix: String::new(),
-            instances: instances.map(|it| (it.id.clone(), it)).into(),
-        };
-        let view = registry.view();
-        let picked = (0..8).map(|random| &*view.pick(random).unwrap().id);
-        assert_eq!(picked.collect::<String>(), "acccaccc");
-        assert_eq!(View::default().pick(0), None);
+    fn ready_instances_are_picked_in_proportion_to_their_weights_after_any_changes() {
+        let mut view = View::default();
+        assert_eq!(view.pick(0), None);
+        let mut expected = BTreeMap::new();
+        for step in 0..300_u32 {
+            let id = (step * 7 % 23).to_string();
+            let instance = Instance::new(&id).weight(step % 4);
+            let (now, weight) = match step % 5 {
+                0 | 1 => (None, 0),
+                2 => (Some(instance.status(Status::Draining)), 0),
+                _ => (Some(instance), step % 4),
+            };
+            let (key, before) = (id.clone().into(), None);
+            view.apply(vec![InstanceChange { before, now, key }]);
+            expected.insert(id, weight);
+            expected.retain(|_, weight| *weight > 0);
+            let mut picked = BTreeMap::new();
+            for random in 0..expected.values().sum::<u32>() {
+                let instance = view.pick(random.into()).unwrap();
+                *picked.entry(instance.id.clone()).or_default() += 1;
+            }
+            assert_eq!(picked, expected);
+            assert_eq!(view.pick(0).is_none(), expected.is_empty());
+        }
     }
 }

@@ -1,27 +1,32 @@
 //! Service registration and discovery. The keys are those of etcd's `naming/endpoints`, which Go's gRPC resolver reads.
 
+mod changes;
 mod channel;
+mod health;
 mod instance;
 mod instances;
+mod registration;
 
 use std::time::Duration;
 
 use baton_client::pb::compare::CompareResult;
-use baton_client::{Client, Compare, Put, Txn};
-use baton_recipes_core::discovery;
-use parking_lot::Mutex as Lock;
+use baton_client::{Client, Compare, Get, Put, Txn};
+use baton_recipes_core::discovery::{self, Record};
 
 use crate::Error;
-use crate::name::{check_path, check_segment};
-use crate::presence::Presence;
+use crate::name::check_path;
 
+pub use changes::{InstanceChange, InstanceChanges};
+pub use health::HealthCheck;
 pub use instance::{Instance, Status};
 pub use instances::Instances;
+pub use registration::Registration;
 
 /// A named service whose instances register for discovery.
 ///
 /// Each instance has the key `name/id`, in the format of etcd's `naming/endpoints`. Go's gRPC resolver therefore discovers these
-/// instances, and this type discovers instances that Go programs register.
+/// instances, and this type discovers instances that Go programs register. A nested name, such as `name/admin`, is a separate
+/// service.
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 #[derive(Clone, Debug)]
@@ -60,54 +65,84 @@ impl Service {
     }
 
     /// Registers an [`Instance`] or a plain address, and returns once it is discoverable. The instance stays registered until you
-    /// [deregister](Registration::deregister) it or drop the registration. If its lease expires during an outage, the instance is
-    /// registered again as soon as a server is reachable.
+    /// [deregister](Registration::deregister) it or drop the registration. If its key is deleted or its lease expires, the instance
+    /// is registered again as soon as a server is reachable.
     ///
-    /// An instance replaces any other with the same ID, which defaults to the address. A process that restarts after a crash is
-    /// therefore not listed twice.
+    /// An instance replaces any other with the same ID, which defaults to the address, and inherits its
+    /// [drain](Self::set_status). A process that restarts after a crash is therefore not listed twice. If the replaced process is
+    /// still running, it [waits](crate::Listing::Replaced) until the ID is free again.
     ///
     /// Cancel safe: dropping the future leaves no registration behind.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the ID or the address is invalid, [`Error::Client`] if the server rejects the request. The call
+    /// [`Error::Invalid`] if the ID or the address is empty, [`Error::Client`] if the server rejects the request. The call
     /// keeps waiting while no server is reachable; for a timeout, use `tokio::time::timeout`.
     pub async fn register(&self, instance: impl Into<Instance>) -> Result<Registration, Error> {
+        Registration::begin(&self.client, &self.name, self.ttl, instance.into(), None).await
+    }
+
+    /// Like [`register`](Self::register), but the instance is ready only while `check` passes. It starts as
+    /// [failing](Status::Failing), and the call does not wait for the first probe.
+    ///
+    /// # Errors
+    /// The same as [`register`](Self::register), and [`Error::Invalid`] if a setting of the check is zero.
+    pub async fn register_with_check(
+        &self,
+        instance: impl Into<Instance>,
+        check: HealthCheck,
+    ) -> Result<Registration, Error> {
+        check.validate()?;
         let instance = instance.into();
-        check_segment("instance ID", &instance.id)?;
-        let value = instance.encode()?;
-        let key = discovery::key(&self.name, &instance.id);
-        let presence = Presence::begin(&self.client, key, value, self.ttl).await?;
-        Ok(Registration {
-            presence,
-            instance: Lock::new(instance),
-        })
+        Registration::begin(&self.client, &self.name, self.ttl, instance, Some(check)).await
     }
 
     /// Sets the status of a registered instance, which may belong to another process. Returns false if no instance has this ID.
     ///
-    /// The status lasts until the owning process updates its registration or registers the instance again. An instance that was
-    /// registered over HTTP loses its registration, because it treats the change as being replaced by another instance.
+    /// [`Status::Draining`] lasts until this call sets another status or the instance deregisters, even if the owner updates the
+    /// instance or registers it again. [`Status::Ready`] ends a drain, after which an instance whose owner reports it as failing
+    /// is failing again. Any other status lasts until the owner next writes its registration.
     ///
     /// The call is idempotent: retry it if the outcome is unknown or the future was dropped early.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the ID is empty or contains a `/`, [`Error::Client`] if a request fails.
+    /// [`Error::Invalid`] if the ID is empty, [`Error::Client`] if a request fails.
+    #[doc(alias = "drain")]
     pub async fn set_status(&self, id: &str, status: Status) -> Result<bool, Error> {
-        check_segment("instance ID", id)?;
+        registration::check_id(id)?;
+        let key = discovery::instance_key(&self.name, id);
+        let is_found = self.set_status_at(&key, status).await?;
+        if !id.contains('/') {
+            return Ok(is_found);
+        }
+        // etcd's clients do not escape the ID.
         let key = discovery::key(&self.name, id);
+        Ok(self.set_status_at(&key, status).await? || is_found)
+    }
+
+    async fn set_status_at(&self, key: &str, status: Status) -> Result<bool, Error> {
+        let prefix = discovery::prefix(&self.name);
         loop {
-            let found = self.client.get(&*key).await?.kvs.pop();
-            let instance = found.as_ref();
-            let instance = instance.and_then(|found| Instance::decode(id, &found.value));
-            let (Some(found), Some(instance)) = (found, instance) else {
+            let found = self.client.get(key).await?.kvs.pop();
+            let found = found.filter(|found| Instance::decode(&prefix, found).is_some());
+            let record = found
+                .as_ref()
+                .and_then(|found| Record::decode(&found.value));
+            let (Some(found), Some(mut record)) = (found, record) else {
                 return Ok(false);
             };
-            if instance.status == status {
+            let before = record.encode();
+            match status {
+                Status::Ready => record.undrain(),
+                Status::Draining => record.drain(),
+                Status::Failing => record.set_status(discovery::Status::Failing),
+            }
+            let value = record.encode();
+            if value == before {
                 return Ok(true);
             }
-            let mut put = Put::new(&key, instance.status(status).encode()?);
+            let mut put = Put::new(key, value);
             put.request.ignore_lease = true;
-            let unchanged = Compare::mod_revision(&key, CompareResult::Equal, found.mod_revision);
+            let unchanged = Compare::mod_revision(key, CompareResult::Equal, found.mod_revision);
             let txn = Txn::new().when(unchanged).then(put);
             if self.client.txn(txn).await?.succeeded {
                 return Ok(true);
@@ -115,75 +150,33 @@ impl Service {
         }
     }
 
+    /// Returns all instances, regardless of status, in ID order, with one linearizable read.
+    ///
+    /// # Errors
+    /// [`Error::Client`] if the read fails.
+    pub async fn list(&self) -> Result<Vec<Instance>, Error> {
+        let prefix = discovery::prefix(&self.name);
+        let found = self.client.get(Get::prefix(&prefix)).await?.kvs;
+        let all = found.iter().filter_map(|it| Instance::decode(&prefix, it));
+        let mut all: Vec<_> = all.collect();
+        all.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(all)
+    }
+
     /// Lists the instances and watches for changes.
     ///
     /// # Errors
-    /// [`Error::Client`] if the initial read fails. Later failures are retried in the background.
+    /// [`Error::TooLargeToWatch`] if the service has more than 100,000 instances, [`Error::Client`] if the initial read fails.
+    /// Later failures are retried in the background.
     pub async fn instances(&self) -> Result<Instances, Error> {
-        Instances::open(&self.client, &self.name).await
-    }
-}
-
-/// The guard of a registered instance. Dropping it deregisters the instance in the background.
-#[must_use = "the instance is deregistered immediately when this is dropped"]
-pub struct Registration {
-    presence: Presence,
-    instance: Lock<Instance>,
-}
-
-impl std::fmt::Debug for Registration {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Registration")
-            .field(&self.instance())
-            .finish()
-    }
-}
-
-impl Registration {
-    /// Returns the instance as last set through this registration.
-    pub fn instance(&self) -> Instance {
-        self.instance.lock().clone()
+        Ok(Instances::follow(self.changes().await?).await)
     }
 
-    /// Sets the status, which controls whether the instance receives new requests. Returns once the change is written.
-    ///
-    /// Dropping the future doesn't stop the update.
+    /// Subscribes to the instances that are added, changed or removed.
     ///
     /// # Errors
-    /// The same as [`update`](Self::update).
-    pub async fn set_status(&self, status: Status) -> Result<(), Error> {
-        self.update(|instance| instance.status = status).await
-    }
-
-    /// Updates the instance with `change`, and returns once the update is written. A change to the ID is ignored.
-    ///
-    /// Dropping the future doesn't stop the update.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the address is invalid, in which case nothing changes. [`Error::Client`] if the server rejects the
-    /// request; the update is still retried in the background until it succeeds.
-    pub async fn update(&self, change: impl FnOnce(&mut Instance)) -> Result<(), Error> {
-        let set = {
-            let mut instance = self.instance.lock();
-            let mut changed = instance.clone();
-            change(&mut changed);
-            changed.id.clone_from(&instance.id);
-            let value = changed.encode()?;
-            *instance = changed;
-            // Enqueue under the lock, so that concurrent updates are written in order.
-            self.presence.set(value)
-        };
-        set.await
-    }
-
-    /// Deregisters the instance, and returns once its key is deleted. For a graceful shutdown, finish in-flight requests
-    /// afterwards.
-    ///
-    /// Dropping the future doesn't stop this.
-    ///
-    /// # Errors
-    /// [`Error::Client`] if no server was reachable for a full TTL. The instance then expires with its lease.
-    pub async fn deregister(self) -> Result<(), Error> {
-        self.presence.end().await
+    /// The same as [`instances`](Self::instances).
+    pub async fn changes(&self) -> Result<InstanceChanges, Error> {
+        InstanceChanges::open(&self.client, &self.name).await
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use baton_client::pb::kv_client::KvClient;
 use baton_client::{Client, Get};
-use baton_recipes::{Group, Instance, Instances, MemberEvent, Service, Status};
+use baton_recipes::{Group, Instance, Instances, Listing, MemberEvent, Service, Status};
 
 use crate::proxy::{Action, Proxy};
 use crate::support::{Server, on_both, wait_for_warning};
@@ -62,6 +62,40 @@ on_both! {
         before.deregister().await.unwrap();
         let instances = service.instances().await.unwrap();
         assert_eq!(instances.all(), [after.instance()]);
+    }
+
+    async fn a_replaced_instance_does_not_take_its_key_back(server: Server) {
+        let service = service(&server.client);
+        let before = service.register("a:1").await.unwrap();
+        let _after = service.register("a:1").await.unwrap();
+        before.listing().wait_for(|it| *it == Listing::Replaced).await.unwrap();
+        before.set_status(Status::Draining).await.unwrap();
+        let stored = server.client.get("services/kv/a:1").await.unwrap();
+        assert_eq!(stored.kvs[0].version, 2);
+    }
+
+    async fn a_drain_outlasts_updates_and_ends_in_the_owners_status(server: Server) {
+        let service = service(&server.client);
+        let status = async || service.list().await.unwrap()[0].status;
+        let registration = service.register("a:1").await.unwrap();
+        service.set_status("a:1", Status::Draining).await.unwrap();
+        for own in [Status::Ready, Status::Failing] {
+            registration.set_status(own).await.unwrap();
+            assert_eq!(status().await, Status::Draining);
+        }
+        assert_eq!(*registration.listing().borrow(), Listing::Drained);
+        service.set_status("a:1", Status::Ready).await.unwrap();
+        assert_eq!(status().await, Status::Failing);
+        registration.set_status(Status::Ready).await.unwrap();
+        assert_eq!(status().await, Status::Ready);
+    }
+
+    async fn an_instance_that_drains_itself_does_not_drain_its_successor(server: Server) {
+        let service = service(&server.client);
+        let before = service.register("a:1").await.unwrap();
+        before.set_status(Status::Draining).await.unwrap();
+        let _after = service.register("a:1").await.unwrap();
+        assert_eq!(service.list().await.unwrap()[0].status, Status::Ready);
     }
 
     async fn a_delayed_update_does_not_overwrite_a_later_one(server: Server) {

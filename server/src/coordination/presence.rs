@@ -1,9 +1,10 @@
 //! Registers a service instance or a group member for as long as a Hold call is open.
 
-use baton_proto::etcdserverpb::PutRequest;
+use baton_proto::etcdserverpb::{PutRequest, RangeRequest};
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::discovery::{self, Record};
+use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::keys::taken_over;
 use baton_state_machine::State;
 use bytes::Bytes;
@@ -11,12 +12,16 @@ use bytes::Bytes;
 use super::wait_queue::{ChangeListener, Claim, KeyRef};
 use super::{Coordinator, check_name, check_segment};
 use crate::base::core_thread::pausable;
+use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// The key and value of an instance or a member. Another registration of the same key replaces it.
+#[derive(Clone)]
 pub(crate) struct Presence {
     pub(crate) key: Bytes,
-    pub(crate) value: Bytes,
+    value: Bytes,
+    /// The value of an instance that inherits a drain. `None` for a member.
+    drained_value: Option<Bytes>,
 }
 
 /// A registered key, which is deleted on drop.
@@ -27,12 +32,7 @@ pub(crate) struct Registration {
     lease: i64,
     pub(crate) claim: Claim,
     key_ref: KeyRef,
-}
-
-fn member_key(directory: String, member: &str) -> Result<Bytes, RpcError> {
-    let directory = check_name(directory)?;
-    check_segment(member)?;
-    Ok(discovery::key(&directory, member).into())
+    is_instance: bool,
 }
 
 impl Presence {
@@ -45,18 +45,73 @@ impl Presence {
             true => instance.address.clone(),
             false => instance.id.clone(),
         };
-        let record = Record::new(instance).ok_or(RpcError::NoAddress)?;
+        let mut record = Record::new(instance).ok_or(RpcError::NoAddress)?;
+        let (service, address) = (check_name(service)?, record.address());
+        if let Some(why) = discovery::undialable(address) {
+            tracing::warn!(
+                service,
+                address,
+                "clients cannot connect to this instance: {why}"
+            );
+        }
+        let value = record.encode_sorted();
+        record.drain();
         Ok(Self {
-            key: member_key(service, &id)?,
-            value: record.encode_sorted(),
+            key: discovery::instance_key(&service, &id).into(),
+            value,
+            drained_value: Some(record.encode_sorted()),
         })
     }
 
     pub(crate) fn member(group: String, member: &str, value: Bytes) -> Result<Self, RpcError> {
+        let group = check_name(group)?;
+        check_segment(member)?;
         Ok(Self {
-            key: member_key(group, member)?,
+            key: discovery::key(&group, member).into(),
             value,
+            drained_value: None,
         })
+    }
+
+    /// Writes the key and returns its mod revision. An instance inherits the drain of the registration that it replaces.
+    async fn write(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        lease: i64,
+    ) -> Result<i64, RpcError> {
+        let (core, key) = (coordinator.core(), &self.key);
+        let read = RangeRequest {
+            key: key.clone(),
+            ..RangeRequest::default()
+        };
+        // A compare-and-swap needs read permission, which registering does not.
+        let may_compare = core.state().read().may_read(Some(caller), &read).is_ok();
+        loop {
+            let stored = scan::pair(core, key).await?.unwrap_or_default();
+            let is_drained =
+                Record::decode_lenient(&stored.value).is_some_and(|it| it.is_drained());
+            let drained_value = self.drained_value.as_ref().filter(|_| is_drained);
+            let value = drained_value.unwrap_or(&self.value).clone();
+            let header = if self.drained_value.is_some() && may_compare {
+                let unchanged = txn::if_modified(key, stored.mod_revision);
+                let swap = txn::when(vec![unchanged], vec![txn::put(key, value, lease)]);
+                let response = coordinator.rpc.write(caller, swap).await?;
+                if !response.succeeded {
+                    continue;
+                }
+                response.header
+            } else {
+                let put = PutRequest {
+                    key: key.clone(),
+                    value,
+                    lease,
+                    ..PutRequest::default()
+                };
+                coordinator.rpc.write(caller, put).await?.header
+            };
+            return Ok(header.map_or(0, |header| header.revision));
+        }
     }
 
     /// Writes the key, replacing any previous registration.
@@ -66,17 +121,10 @@ impl Presence {
         caller: &Caller,
         lease: i64,
     ) -> Result<Registration, RpcError> {
-        let put = PutRequest {
-            key: self.key.clone(),
-            value: self.value.clone(),
-            lease,
-            ..PutRequest::default()
-        };
-        let (coordinator, caller, key) = (coordinator.clone(), caller.clone(), self.key.clone());
+        let (coordinator, caller, presence) = (coordinator.clone(), caller.clone(), self.clone());
         // A separate task, so that the key is deleted again if the call is cancelled during the write.
         let putting = tokio::spawn(pausable(async move {
-            let response = coordinator.rpc.write(&caller, put).await?;
-            let mod_revision = response.header.map_or(0, |header| header.revision);
+            let mod_revision = presence.write(&coordinator, &caller, lease).await?;
             let claim = Claim {
                 create_revision: mod_revision,
                 mod_revision,
@@ -85,8 +133,9 @@ impl Presence {
             Ok(Registration {
                 lease,
                 claim,
-                key_ref: coordinator.wait_queues.own(&key, claim),
-                key,
+                key_ref: coordinator.wait_queues.own(&presence.key, claim),
+                key: presence.key,
+                is_instance: presence.drained_value.is_some(),
             })
         }));
         putting.await.unwrap_or(Err(RpcError::Stopped))
@@ -94,8 +143,8 @@ impl Presence {
 }
 
 impl Registration {
-    /// Waits until the key is deleted or replaced.
-    pub(crate) async fn ended(&mut self, coordinator: &Coordinator) {
+    /// Waits until the key is deleted or replaced. After each write of an instance, tells `report` whether it is draining.
+    pub(crate) async fn until_ended(&mut self, coordinator: &Coordinator, report: impl Fn(bool)) {
         let core = coordinator.core();
         let changes = ChangeListener::of_keys(core, [self.key.clone()]);
         loop {
@@ -111,6 +160,12 @@ impl Registration {
             // The deletion on drop compares the mod revision, so keep it current.
             self.claim.mod_revision = mod_revision;
             self.key_ref.entered(self.claim);
+            if self.is_instance
+                && let Ok(Some(stored)) = scan::pair(core, &self.key).await
+                && let Some(record) = Record::decode_lenient(&stored.value)
+            {
+                report(record.status() == discovery::Status::Draining);
+            }
             changes.next().await;
         }
     }
