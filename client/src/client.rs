@@ -237,6 +237,14 @@ impl Client {
         endpoint.address.text.clone()
     }
 
+    /// Describes why endpoints are failing, or returns `None` if the [endpoint in use](Self::endpoint_in_use) has not failed
+    /// since its last response. Sends no request. Use it to explain why a watch or a blocking call makes no progress.
+    pub fn endpoint_failures(&self) -> Option<String> {
+        let endpoints = &self.shared.core.endpoints;
+        let is_failing = endpoints.preferred().is_failing();
+        is_failing.then(|| endpoints.failures())
+    }
+
     /// Replaces the endpoints of this client and its clones. Retained endpoints keep their connections. Open streams to removed
     /// endpoints continue until their connection closes.
     ///
@@ -363,6 +371,21 @@ impl Client {
     /// # Errors
     /// See [`WatchError`].
     pub async fn watch(&self, watch: Watch) -> Result<Watcher, WatchError> {
+        self.start_watch(watch, true).await
+    }
+
+    /// Like [`watch`](Self::watch), but the watch ends with [`Error::Unavailable`] instead of resuming after a disconnect.
+    ///
+    /// Use it to follow a state, and read the state again whenever the watch ends. All events of such a watch come from one
+    /// server process, so they never span a [reset](WatchError::Reset) of the cluster.
+    ///
+    /// # Errors
+    /// See [`WatchError`].
+    pub async fn watch_until_disconnect(&self, watch: Watch) -> Result<Watcher, WatchError> {
+        self.start_watch(watch, false).await
+    }
+
+    async fn start_watch(&self, watch: Watch, resumes: bool) -> Result<Watcher, WatchError> {
         let options = &self.shared.core.options;
         let mut request = watch.request;
         self.namespace.watch(&mut request);
@@ -376,6 +399,7 @@ impl Client {
         let _ = hub.send(Command::Begin(Box::new(Begin {
             id,
             request,
+            resumes,
             namespace: self.namespace.clone(),
             mailbox,
             created,

@@ -98,12 +98,8 @@ impl Endpoint {
         if state.backoff_until.is_some_and(|until| until > now) {
             return;
         }
-        let doublings = state.failures.min(16);
+        state.backoff_until = Some(now + backoff(state.failures));
         state.failures = state.failures.saturating_add(1);
-        let pause = BACKOFF_FIRST
-            .saturating_mul(1 << doublings)
-            .min(BACKOFF_MAX);
-        state.backoff_until = Some(now + jittered(pause));
     }
 
     /// Records a timeout as a failure, and tells idle streams, which would not notice, to fail over. Only the connection may be
@@ -129,10 +125,21 @@ impl Endpoint {
         state.backoff_until = None;
     }
 
+    /// Whether a request has failed since the last response.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.state.lock().failures > 0
+    }
+
     fn backoff_until(&self, now: Instant) -> Option<Instant> {
         let until = self.state.lock().backoff_until;
         until.filter(|until| *until > now)
     }
+}
+
+/// Returns the pause after a failure that follows `earlier` consecutive ones.
+pub(crate) fn backoff(earlier: u32) -> Duration {
+    let pause = BACKOFF_FIRST.saturating_mul(1 << earlier.min(16));
+    jittered(pause.min(BACKOFF_MAX))
 }
 
 /// Returns 50% to 150% of `pause`, so that clients that failed together do not retry together.
@@ -221,6 +228,15 @@ impl Endpoints {
         let list = self.list.read();
         if let Some(index) = list.iter().position(|other| Arc::ptr_eq(other, endpoint)) {
             self.preferred.store(index, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that `endpoint` shed a request, and prefers the next one. It gets no backoff, because it still serves urgent requests.
+    pub(crate) fn overloaded(&self, endpoint: &Arc<Endpoint>, why: String) {
+        endpoint.state.lock().last_failure = Some(why);
+        let list = self.list.read();
+        if let Some(index) = list.iter().position(|other| Arc::ptr_eq(other, endpoint)) {
+            self.preferred.store(index + 1, Ordering::Relaxed);
         }
     }
 

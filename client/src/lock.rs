@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use baton_proto::mvccpb;
 use baton_proto::v3electionpb::election_client::ElectionClient;
 use baton_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
@@ -188,8 +189,8 @@ pub struct Observer {
     client: Client,
     request: LeaderRequest,
     stream: Option<(Streaming<LeaderResponse>, String)>,
-    /// Key and mod revision last returned, used to skip a duplicate after reconnecting.
-    last: Option<(Bytes, i64)>,
+    /// The pair last returned, used to skip a duplicate after reconnecting. A cluster that was reset may reuse its revision.
+    last: Option<mvccpb::KeyValue>,
 }
 
 impl Observer {
@@ -218,10 +219,7 @@ impl Observer {
             let message = stream.message().await;
             let why = match message {
                 Ok(Some(mut response)) => {
-                    let now = response
-                        .kv
-                        .as_ref()
-                        .map(|kv| (kv.key.clone(), kv.mod_revision));
+                    let now = response.kv.clone();
                     if now.is_some() && now == self.last {
                         continue;
                     }

@@ -67,6 +67,10 @@ impl Mailbox {
         self.changed.notify_one();
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        self.state.lock().end.is_some()
+    }
+
     /// Returns the next notification, and whether the caller must tell the hub to resume the watch. Supports only one waiting
     /// reader at a time. Cancel safe.
     pub(crate) async fn take(&self) -> (Result<Notification, WatchError>, bool) {

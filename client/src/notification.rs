@@ -23,6 +23,13 @@ pub enum WatchError {
         /// The oldest revision at which a watch can still start.
         compact_revision: i64,
     },
+    /// The cluster came back empty or was restored from a backup, so its revisions no longer continue those that the watch has
+    /// delivered. Discard what you derived from them, read the keys again, and start a new watch.
+    #[error("the cluster was reset or restored from a backup: {reason}")]
+    Reset {
+        /// How the reset was detected.
+        reason: String,
+    },
     /// The server canceled the watch.
     #[error("the server canceled the watch: {reason}")]
     Canceled {

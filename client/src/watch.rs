@@ -86,6 +86,12 @@ impl Watch {
 /// An active watch. It survives connection and member failures, and can outlive the client that started it. After a failure, it
 /// fails over and resumes right after the last revision that it received. Dropping it cancels the watch on the server.
 ///
+/// # Cluster resets
+///
+/// Before it resumes, the watch checks that the cluster still has the same history, and otherwise ends with
+/// [`WatchError::Reset`]. It compares the cluster ID, the current revision, and its last event or, if it had none, a sample of
+/// its range. Taking the sample costs one read in the background.
+///
 /// # Slow readers
 ///
 /// All watches of a client share one stream. Each watcher buffers up to [`Options::watch_buffer`](crate::Options::watch_buffer)
@@ -140,6 +146,11 @@ impl Watcher {
     /// change after this revision.
     pub fn created_at(&self) -> i64 {
         self.created_at
+    }
+
+    /// Returns whether the watch has ended, so that [`next`](Self::next) fails after the buffered notifications.
+    pub fn has_ended(&self) -> bool {
+        self.mailbox.has_ended()
     }
 
     /// Waits for the next notification. Revisions are delivered whole, in order and exactly once, even across reconnects.

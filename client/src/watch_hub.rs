@@ -1,7 +1,7 @@
 //! Multiplexes all watches of a client on one stream.
 //!
 //! A task tracks the next undelivered revision of each watch. If the stream breaks or the member loses its leader, the task
-//! fails over and resumes every watch from that revision.
+//! fails over and resumes every watch from that revision, once its [`ResumePoint`] has shown that the cluster was not reset.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -10,6 +10,9 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use pb::watch_client::WatchClient;
 use pb::watch_request::RequestUnion;
 use tokio::sync::{mpsc, oneshot};
@@ -21,7 +24,7 @@ use crate::core::Core;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
 use crate::retry::{self, Failure};
-use crate::{Error, Notification, Refusal, WatchError};
+use crate::{Error, Notification, Options, RangeSample, Raw, Refusal, ResumePoint, WatchError};
 
 /// Maximum number of token refreshes for one watch before the auth error is returned.
 const MAX_REAUTHENTICATIONS: u32 = 3;
@@ -42,6 +45,8 @@ pub(crate) enum Command {
 pub(crate) struct Begin {
     pub(crate) id: u64,
     pub(crate) request: pb::WatchCreateRequest,
+    /// Whether the watch resumes after a disconnect, or ends.
+    pub(crate) resumes: bool,
     pub(crate) namespace: Namespace,
     pub(crate) mailbox: Arc<Mailbox>,
     /// Receives the store's revision when the server confirms the watch.
@@ -53,6 +58,8 @@ pub(crate) struct Begin {
 enum State {
     /// The create request has not been sent.
     Unsent,
+    /// The create request is sent once the resume point has been verified.
+    Verifying,
     /// The create request was sent and awaits confirmation.
     Pending,
     /// Active under this server-assigned watch ID.
@@ -69,6 +76,10 @@ struct Watch {
     state: State,
     /// The next revision to deliver, or 0 until the start revision is known.
     next: i64,
+    /// `None` if the watch ends at a disconnect.
+    resume_point: Option<Box<ResumePoint>>,
+    /// Whether the resume point comes from an earlier stream and has not been verified on this one.
+    needs_verification: bool,
     wants_progress: bool,
     /// Events of a fragmented response that is still incomplete.
     partial: Vec<mvccpb::Event>,
@@ -85,6 +96,8 @@ impl Watch {
         request.watch_id = 0;
         let watch = Self {
             next: request.start_revision,
+            resume_point: begin.resumes.then(|| Box::new(ResumePoint::new(&request))),
+            needs_verification: false,
             request,
             namespace: begin.namespace,
             mailbox: begin.mailbox,
@@ -137,11 +150,23 @@ fn revision(event: &mvccpb::Event) -> i64 {
 
 type Requests = mpsc::UnboundedSender<pb::WatchRequest>;
 
+/// The result of a read on behalf of a watch's resume point.
+enum Read {
+    Sampled(Option<RangeSample>),
+    Verified(Result<(), WatchError>),
+}
+
 /// All watches of a client, and their state on the current stream.
 #[derive(Default)]
 struct Hub {
     watches: BTreeMap<u64, Watch>,
     requests: Option<Requests>,
+    /// The connection of the current stream.
+    via: Option<Raw>,
+    /// Reads in progress on that connection, with the IDs of their watches.
+    reads: FuturesUnordered<BoxFuture<'static, (u64, Read)>>,
+    /// Number of those reads that a watch is waiting for.
+    verifications: usize,
     /// Watches that await confirmation, in request order. The server responds in the same order.
     pending: VecDeque<u64>,
     /// Maps the server's watch IDs to local IDs.
@@ -172,12 +197,21 @@ impl Hub {
         }
     }
 
-    /// Sends the create request for a watch, if a stream is open.
+    /// Sends the create request for a watch, or starts the verification that must precede it, if a stream is open.
     fn send_create(&mut self, id: u64) {
         let (Some(requests), Some(watch)) = (&self.requests, self.watches.get_mut(&id)) else {
             return;
         };
         if watch.state != State::Unsent {
+            return;
+        }
+        if watch.needs_verification
+            && let (Some(point), Some(via)) = (watch.resume_point.clone(), self.via.clone())
+        {
+            watch.state = State::Verifying;
+            self.verifications += 1;
+            let read = async move { (id, Read::Verified(point.verify(&via).await)) };
+            self.reads.push(read.boxed());
             return;
         }
         let mut request = watch.request.clone();
@@ -188,6 +222,52 @@ impl Hub {
         let _ = requests.send(request);
         watch.state = State::Pending;
         self.pending.push_back(id);
+    }
+
+    /// Advances the resume point of a watch past `response`.
+    fn record(&mut self, id: u64, response: &pb::WatchResponse) {
+        let watch = self.watches.get_mut(&id);
+        let Some(point) = watch.and_then(|watch| watch.resume_point.as_mut()) else {
+            return;
+        };
+        point.record(response);
+        if let Some(sample) = self.via.as_ref().and_then(|via| point.sample(via)) {
+            let read = sample.map(move |sample| (id, Read::Sampled(sample)));
+            self.reads.push(read.boxed());
+        }
+    }
+
+    /// Handles the result of a read. Fails if the member is unavailable, in which case the stream must be reopened.
+    fn on_read(&mut self, id: u64, read: Read) -> Result<(), Status> {
+        self.verifications -= usize::from(matches!(read, Read::Verified(_)));
+        let Some(watch) = self.watches.get_mut(&id) else {
+            return Ok(());
+        };
+        match read {
+            Read::Sampled(sample) => {
+                if let (Some(point), Some(sample)) = (&mut watch.resume_point, sample) {
+                    point.keep(sample);
+                }
+            }
+            Read::Verified(Ok(())) => {
+                watch.needs_verification = false;
+                watch.state = State::Unsent;
+                self.send_create(id);
+            }
+            Read::Verified(Err(WatchError::Failed(Error::Unavailable { last, .. }))) => {
+                return Err(Status::unavailable(last));
+            }
+            Read::Verified(Err(error)) => self.fail(id, error),
+        }
+        Ok(())
+    }
+
+    /// Returns how long the server may stay silent, or `None` if no response is due.
+    fn response_timeout(&self, options: &Options) -> Option<Duration> {
+        if !self.pending.is_empty() {
+            return Some(options.attempt_timeout);
+        }
+        (self.verifications > 0).then_some(options.request_timeout)
     }
 
     /// Cancels a watch on the server.
@@ -204,7 +284,8 @@ impl Hub {
     }
 
     /// Switches to a new stream and creates every unpaused watch on it.
-    fn attach(&mut self, requests: Requests) {
+    fn attach(&mut self, requests: Requests, via: Raw) {
+        self.via = Some(via);
         self.requests = Some(requests);
         let ids: Vec<u64> = self.watches.keys().copied().collect();
         for id in ids {
@@ -212,17 +293,30 @@ impl Hub {
         }
     }
 
-    /// Resets the per-stream state after the stream has ended.
+    /// Resets the per-stream state after the stream has ended, and ends the confirmed watches that do not resume.
     fn detach(&mut self) {
         self.requests = None;
         self.pending.clear();
         self.live.clear();
-        for watch in self.watches.values_mut() {
+        self.via = None;
+        self.reads.clear();
+        self.verifications = 0;
+        self.watches.retain(|_, watch| {
+            let is_confirmed = watch.created.is_none();
+            if is_confirmed && watch.resume_point.is_none() {
+                watch.mailbox.end(WatchError::Failed(Error::Unavailable {
+                    waited: Duration::ZERO,
+                    last: "the watch stream was interrupted".to_owned(),
+                }));
+                return false;
+            }
+            watch.needs_verification = is_confirmed;
             watch.partial.clear();
             if watch.state != State::Paused {
                 watch.state = State::Unsent;
             }
-        }
+            true
+        });
     }
 
     /// Ends a watch with `error`.
@@ -261,6 +355,7 @@ impl Hub {
         if response.watch_id == -1 {
             let live: Vec<(i64, u64)> = self.live.iter().map(|(a, b)| (*a, *b)).collect();
             for (server_id, id) in live {
+                self.record(id, &response);
                 self.pause_if(server_id, id, |watch| watch.progress(revision));
             }
             return Ok(());
@@ -268,6 +363,9 @@ impl Hub {
         let Some(id) = self.live.get(&response.watch_id).copied() else {
             return Ok(());
         };
+        if !response.fragment {
+            self.record(id, &response);
+        }
         self.pause_if(response.watch_id, id, |watch| {
             if response.events.is_empty() && watch.partial.is_empty() {
                 watch.progress(revision)
@@ -314,6 +412,7 @@ impl Hub {
             let _ = created.send(revision);
         }
         self.live.insert(response.watch_id, id);
+        self.record(id, response);
         Ok(())
     }
 
@@ -352,8 +451,8 @@ fn canceled(response: pb::WatchResponse) -> WatchError {
 }
 
 enum StreamEnd {
-    /// A create request on this stream timed out.
-    TimedOut,
+    /// A create request or a verification timed out after this long.
+    TimedOut(Duration),
     /// Another request to the same endpoint timed out.
     EndpointTimedOut,
     Failed(Status),
@@ -389,7 +488,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
         };
         let token = via.token.clone();
         let (requests, receiver) = mpsc::unbounded_channel();
-        hub.attach(requests);
+        hub.attach(requests, via.clone());
         let opening = async move {
             let mut client = WatchClient::new(via).max_decoding_message_size(usize::MAX);
             let stream = UnboundedReceiverStream::new(receiver);
@@ -403,7 +502,8 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
         // An idle stream cannot detect a dead member, so rely on the timeouts of other requests.
         let mut timeouts = endpoint.timeouts();
         let end = loop {
-            let silence = last_response + core.options.attempt_timeout;
+            let limit = hub.response_timeout(&core.options);
+            let silence = last_response + limit.unwrap_or_default();
             tokio::select! {
                 response = responses.next() => {
                     last_response = Instant::now();
@@ -416,6 +516,12 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                         break StreamEnd::Failed(status);
                     }
                 }
+                Some((id, read)) = hub.reads.next() => {
+                    last_response = Instant::now();
+                    if let Err(status) = hub.on_read(id, read) {
+                        break StreamEnd::Failed(status);
+                    }
+                }
                 command = commands.recv() => match command {
                     Some(command) => {
                         if hub.pending.is_empty() {
@@ -425,14 +531,13 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                     }
                     None => return,
                 },
-                () = tokio::time::sleep_until(silence), if !hub.pending.is_empty() => break StreamEnd::TimedOut,
+                () = tokio::time::sleep_until(silence), if limit.is_some() => break StreamEnd::TimedOut(limit.unwrap_or_default()),
                 Ok(()) = timeouts.changed() => break StreamEnd::EndpointTimedOut,
             }
         };
         hub.detach();
         match end {
-            StreamEnd::TimedOut => {
-                let limit = core.options.attempt_timeout;
+            StreamEnd::TimedOut(limit) => {
                 endpoint.timed_out(format!(
                     "{}: watch creation timed out after {limit:?}",
                     endpoint.address

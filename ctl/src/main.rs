@@ -9,6 +9,7 @@ mod error;
 mod flags;
 mod go;
 mod help;
+mod outage;
 mod output;
 mod progress;
 mod signals;

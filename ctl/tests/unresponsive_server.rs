@@ -1,4 +1,4 @@
-//! Error messages and timeouts when a server is suspended or unreachable.
+//! Error messages and timeouts when a server is suspended, unreachable or reset.
 
 mod support;
 
@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use support::background::Background;
 use support::proxy::truncating;
-use support::{Tool, baton, single};
+use support::{Tool, baton, lose_disk, single};
 
 /// For commands that retry until they time out. One attempt must complete, because the message reports its error.
 const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
@@ -77,17 +77,46 @@ async fn an_interrupted_snapshot_download_leaves_no_partial_file() {
 }
 
 #[tokio::test]
-async fn a_watch_reports_an_outage_and_resumes() {
+async fn after_a_reset_to_the_same_revision_follow_reloads_and_watch_fails() {
+    let mut cluster = single().await;
+    let member = &mut cluster.members[0];
+    member.client().put("c/a", "old").await.expect("a put");
+    let mut follow = Background::start(&member.address(), &["follow", "c/"]);
+    let mut watch = Background::start(&member.address(), &["watch", "c/a", "--rev=1"]);
+    assert_eq!(follow.line().await, r#"{"a":"old"}"#);
+    assert_eq!(watch.line().await, "PUT");
+    follow.signal(Signal::STOP);
+    watch.signal(Signal::STOP);
+    lose_disk(member);
+    member.start().expect("the server starts");
+    cluster.ready().await.expect("the server is ready");
+    let put = cluster.members[0].client().put("c/b", "new").await;
+    put.expect("a put");
+    follow.signal(Signal::CONT);
+    watch.signal(Signal::CONT);
+    assert_eq!(follow.line().await, r#"{"b":"new"}"#);
+    let stderr = watch.exits_with(5).await;
+    assert!(stderr.contains("the cluster was reset"), "{stderr}");
+}
+
+#[tokio::test]
+async fn watch_and_follow_report_an_outage_and_resume() {
     let mut cluster = single().await;
     let put = cluster.members[0].client().put("k", "1").await;
     put.expect("a put");
+    let mut follow = Background::start(&cluster.members[0].address(), &["follow", "k"]);
+    follow.line().await;
     let mut watch = Background::start(&cluster.members[0].address(), &["watch", "k", "--rev=1"]);
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "1"]);
     cluster.members[0].kill();
     watch.wait_for_stderr("the watch was interrupted").await;
+    follow.wait_for_stderr("the cluster is unreachable").await;
     cluster.members[0].start().expect("the server starts");
     watch.wait_for_stderr("the watch has resumed").await;
+    follow
+        .wait_for_stderr("the cluster is available again")
+        .await;
     cluster.ready().await.expect("the server is ready");
     let put = cluster.members[0].client().put("k", "2").await;
     put.expect("a put");

@@ -80,8 +80,8 @@ impl Barrier {
     /// Waits until the barrier is open. Returns the current revision if it is already open, and otherwise the revision at which
     /// it opened.
     ///
-    /// The wait ends only when a read finds no key or a watch reports its deletion. After a broken watch, a failover or a
-    /// compaction, the call reads the key again and keeps waiting.
+    /// The call also returns if the barrier opens and closes again at once, even while the client is disconnected. If the
+    /// cluster is reset or restored from a backup, the call waits for the barrier as it is then.
     ///
     /// Cancel safe. For a timeout, use `tokio::time::timeout`.
     ///
@@ -90,6 +90,8 @@ impl Barrier {
     pub async fn wait(&self) -> Result<i64, Error> {
         let mut backoff = Backoff::new();
         let mut first = true;
+        // The last revision at which the barrier was seen closed.
+        let mut closed_at = None;
         loop {
             let response = match self.client.get(Get::key(&self.name).keys_only()).await {
                 Ok(response) => response,
@@ -102,13 +104,18 @@ impl Barrier {
             };
             first = false;
             let revision = revision(response.header.as_ref());
-            if response.kvs.is_empty() {
+            let Some(pair) = response.kvs.first() else {
                 return Ok(revision);
+            };
+            // The key was created again, so the barrier was open just before.
+            if closed_at.is_some_and(|closed_at| pair.create_revision > closed_at) {
+                return Ok(pair.create_revision - 1);
             }
             match self.opened_after(revision).await {
                 Ok(opened) => return Ok(opened),
                 Err(error) if !is_transient_watch(&error) => return Err(watch_failure(error)),
                 Err(error) => {
+                    closed_at = (!matches!(error, WatchError::Reset { .. })).then_some(revision);
                     tracing::debug!(barrier = self.name, %error, "watch ended; reading the barrier again");
                     backoff.pause().await;
                 }

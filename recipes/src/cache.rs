@@ -1,7 +1,8 @@
 //! An in-memory copy of a key prefix, kept current by a watch.
 //!
-//! A task lists the keys and watches from that revision, and lists them again after a compaction. Each subscriber has a set
-//! of changed keys with the values it last saw, so a slow subscriber costs memory per key, not per change.
+//! A task starts a watch and lists the keys, and does both again whenever the watch ends. It never resumes a watch on another
+//! connection, because the cluster may have been reset in between. Each subscriber has a set of changed keys with the values it
+//! last saw, so a slow subscriber costs memory per key, not per change.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use crate::response::revision;
-use crate::retry::{Backoff, is_transient, is_transient_watch};
+use crate::retry::{Backoff, OUTAGE, is_transient, is_transient_watch};
 use crate::task::Task;
 
 /// An in-memory copy of all keys under a prefix, kept current by a watch. Reads send no request.
@@ -24,6 +25,9 @@ use crate::task::Task;
 /// The cache always reflects the store at one revision, so the writes of a transaction appear atomically. It lags the store by
 /// the watch latency. While the server is unreachable, the cache serves stale data and catches up later. To read your own writes,
 /// [wait for their revision](Self::wait_for).
+///
+/// The cache reloads after every reconnect, so it also follows a cluster that comes back empty or is restored from a backup.
+/// Subscribers get the difference as one change, and the revision may go back.
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 #[derive(Clone)]
@@ -46,6 +50,8 @@ struct Shared {
 #[derive(Default)]
 struct State {
     revision: i64,
+    /// Revision of the last full list.
+    listed_at: i64,
     pairs: BTreeMap<Bytes, KeyValue>,
     /// For each subscriber, the keys with unreported changes and the pairs that it last saw.
     subscribers: BTreeMap<u64, BTreeMap<Bytes, Option<KeyValue>>>,
@@ -228,12 +234,14 @@ impl State {
             }
         }
         self.revision = revision;
+        self.listed_at = revision;
     }
 
     fn apply(&mut self, notification: Notification) {
         for event in notification.events {
             let kind = event.r#type();
-            if let Some(pair) = event.kv {
+            // The watch starts before the keys are listed, so the list may include its first events.
+            if let Some(pair) = event.kv.filter(|pair| pair.mod_revision > self.listed_at) {
                 let key = pair.key.clone();
                 self.set(key, (kind == EventType::Put).then_some(pair));
             }
@@ -266,41 +274,56 @@ impl State {
 }
 
 impl Shared {
-    /// Loads all keys and starts a watch at the next revision.
+    /// Loads all keys, and returns a watch that delivers every later change.
     async fn list_and_watch(&self) -> Result<Watcher, WatchError> {
+        // A watch that outlasts the read proves that both saw the same cluster.
+        let watch = Watch::prefix(&self.prefix).progress();
+        let watcher = match self.client.watch_until_disconnect(watch.clone()).await {
+            Err(WatchError::Failed(error)) => return Err(error.into()),
+            // If the server denied the watch, the read returns the error in its usual form.
+            watcher => watcher.ok(),
+        };
         let response = self.client.get(Get::prefix(&self.prefix)).await?;
         let revision = revision(response.header.as_ref());
         self.state
             .send_modify(|state| state.replace(response.kvs, revision));
-        let watch = Watch::prefix(&self.prefix).from(revision + 1).progress();
-        self.client.watch(watch).await
+        if let Some(watcher) = watcher.filter(|watcher| !watcher.has_ended()) {
+            return Ok(watcher);
+        }
+        // A slow read makes the client fail over, which ends the watch. Starting over might never succeed.
+        let watch = watch.from(revision + 1);
+        self.client.watch_until_disconnect(watch).await
     }
 }
 
 async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
+    let prefix = String::from_utf8_lossy(&shared.prefix);
     loop {
-        let mut error = match watcher.next().await {
+        match watcher.next().await {
             Ok(notification) => {
                 shared.state.send_modify(|state| state.apply(notification));
                 continue;
             }
-            Err(error) => error,
-        };
-        let prefix = String::from_utf8_lossy(&shared.prefix);
-        if is_transient_watch(&error) {
-            tracing::debug!(%prefix, "reloading the cache: {error}");
-        } else {
-            tracing::warn!(%prefix, "cache is stale until its keys can be reloaded: {error}");
+            Err(error) => tracing::debug!(%prefix, "reloading the cache: {error}"),
         }
         let mut backoff = Backoff::new();
+        let mut is_reported = false;
         watcher = loop {
-            error = match shared.list_and_watch().await {
+            match shared.list_and_watch().await {
                 Ok(watcher) => break watcher,
-                Err(error) => error,
-            };
-            tracing::debug!(%prefix, "cannot load the cache: {error}");
+                Err(error) if is_reported || is_transient_watch(&error) => {
+                    tracing::debug!(%prefix, "cannot load the cache: {error}");
+                }
+                Err(error) => {
+                    is_reported = true;
+                    tracing::warn!(target: OUTAGE, "the keys under {prefix:?} are stale, because they cannot be read ({error}); retrying");
+                }
+            }
             backoff.pause().await;
         };
+        if is_reported {
+            tracing::info!(target: OUTAGE, "the keys under {prefix:?} are current again");
+        }
     }
 }
 

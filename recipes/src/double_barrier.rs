@@ -511,9 +511,9 @@ impl Inner {
             Until::Gone(id) => (gone(id), None),
         };
         let client = self.session.client();
-        let mut one = client.watch(one).await?;
+        let mut one = client.watch_until_disconnect(one).await?;
         let mut other = match other {
-            Some(other) => Some(client.watch(other).await?),
+            Some(other) => Some(client.watch_until_disconnect(other).await?),
             None => None,
         };
         let either = async {

@@ -1,12 +1,12 @@
 //! Countdown latches: waiters block until a number of participants have arrived.
 
-use baton_client::mvccpb::event::EventType;
-use baton_client::{Client, Delete, Get, Txn, Watch, WatchError};
-use baton_recipes_core::latch::{self, Latch};
+use baton_client::{Client, Delete, Get, Txn, Watch, WatchError, pb};
+use baton_recipes_core::latch::{self, Latch, Tally};
+use baton_recipes_core::txn::response::{count, pairs};
 
 use crate::Error;
 use crate::name::check_segment;
-use crate::response::{reads, revision};
+use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
 /// A latch that releases all waiters once a given number of participants have arrived. Use it to wait until, for example, ten
@@ -57,9 +57,13 @@ impl CountdownLatch {
     /// request fails.
     pub async fn arrive(&self, who: &str) -> Result<u32, Error> {
         check_segment("participant name", who)?;
+        // Read in the same transaction, so that a reset cannot hide that this arrival opened the latch.
         let request = self.keys().arrive(who, self.count);
-        self.client.txn(Txn { request }).await?;
-        Ok(self.read_missing().await?.0)
+        let reads = self.reads().into_iter();
+        let txn = reads.fold(Txn { request }, |txn, get| {
+            txn.then(get.clone()).or_else(get)
+        });
+        self.missing_in(&tally(&self.client.txn(txn).await?))
     }
 
     /// Returns the number of participants that have not arrived yet.
@@ -67,34 +71,43 @@ impl CountdownLatch {
     /// # Errors
     /// [`Error::Invalid`] if the latch has a different count, [`Error::Client`] if there is no response.
     pub async fn missing(&self) -> Result<u32, Error> {
-        Ok(self.read_missing().await?.0)
+        self.missing_in(&self.read().await?.0)
     }
 
-    /// Returns the number of missing participants and the revision of the read.
-    async fn read_missing(&self) -> Result<(u32, i64), Error> {
-        let txn = Txn::new()
-            .then(Get::key(self.keys().count_key()))
-            .then(Get::prefix(self.keys().arrivals_prefix()).keys_only());
+    /// Returns the reads from which [`tally`] takes the latch's state.
+    fn reads(&self) -> [Get; 2] {
+        let request = self.keys().count_arrivals();
+        [Get::key(self.keys().count_key()), Get { request }]
+    }
+
+    /// Returns the latch's state and the revision of the read.
+    async fn read(&self) -> Result<(Tally, i64), baton_client::Error> {
+        let txn = self.reads().into_iter().fold(Txn::new(), Txn::then);
         let response = self.client.txn(txn).await?;
-        let revision = revision(response.header.as_ref());
-        let mut reads = reads(response);
-        let count = reads.next().and_then(|mut found| found.pop());
-        if let Some(count) = count
-            && count.value != self.count.to_string()
+        Ok((tally(&response), revision(response.header.as_ref())))
+    }
+
+    fn missing_in(&self, tally: &Tally) -> Result<u32, Error> {
+        if let Some(count) = &tally.count
+            && *count != self.count.to_string()
         {
             return Err(Error::Invalid(format!(
                 "latch {:?} has count {}, not {}: use the same count in all clients, or reset the latch",
                 self.name,
-                String::from_utf8_lossy(&count.value),
+                String::from_utf8_lossy(count),
                 self.count
             )));
         }
-        let arrived = reads.next().unwrap_or_default().len();
-        Ok((latch::missing(self.count, arrived), revision))
+        Ok(latch::missing(self.count, tally.arrived))
     }
 
-    /// Waits until all participants have arrived. After a broken watch, a failover or a compaction, the call reads the latch
-    /// again and keeps waiting.
+    /// Whether a waiter must stop, because the latch is open or has another count.
+    fn ends_wait(&self, tally: &Tally) -> bool {
+        !matches!(self.missing_in(tally), Ok(1..))
+    }
+
+    /// Waits until all participants have arrived. The call also returns if the latch opens and is reset at once, even while the
+    /// client is disconnected, unless those revisions are compacted before it reconnects.
     ///
     /// Cancel safe. For a timeout, use `tokio::time::timeout`.
     ///
@@ -102,42 +115,35 @@ impl CountdownLatch {
     /// Any failure of the first read. After that, only permanent errors, such as a mismatched count.
     pub async fn wait(&self) -> Result<(), Error> {
         let mut backoff = Backoff::new();
-        let (mut missing, mut seen) = self.read_missing().await?;
-        while missing > 0 {
-            match self.arrivals(missing, seen).await {
-                Ok(()) => {}
+        let (mut tally, mut seen) = self.read().await?;
+        while !self.ends_wait(&tally) {
+            match self.follow(&mut tally, seen).await {
+                Ok(()) => break,
                 Err(error) if is_transient_watch(&error) => {
                     tracing::debug!(latch = self.name, "reading the latch again: {error}");
                     backoff.pause().await;
                 }
                 Err(error) => return Err(watch_failure(error).into()),
             }
-            (missing, seen) = loop {
-                match self.read_missing().await {
-                    Err(Error::Client(error)) if is_transient(&error) => backoff.pause().await,
+            (tally, seen) = loop {
+                match self.read().await {
+                    Err(error) if is_transient(&error) => backoff.pause().await,
                     result => break result?,
                 }
             };
         }
-        Ok(())
+        self.missing_in(&tally).map(drop)
     }
 
-    /// Waits for `missing` new arrivals after the revision `seen`, or for a reset.
-    async fn arrivals(&self, missing: u32, seen: i64) -> Result<(), WatchError> {
+    /// Applies the revisions after `seen` to `tally` until one ends the wait.
+    async fn follow(&self, tally: &mut Tally, seen: i64) -> Result<(), WatchError> {
         let watch = Watch::prefix(self.keys().prefix())
             .from(seen + 1)
             .progress();
         let mut watcher = self.client.watch(watch).await?;
-        let mut left = missing;
-        while left > 0 {
-            for event in watcher.next().await?.events {
-                if event.r#type() == EventType::Delete {
-                    return Ok(());
-                }
-                // A repeated arrival rewrites its key, so only version 1 counts.
-                let is_new = event.kv.is_some_and(|pair| pair.version == 1);
-                left = left.saturating_sub(is_new.into());
-            }
+        while !self.ends_wait(tally) {
+            let events = watcher.next().await?.events;
+            tally.replay(self.keys(), &events, |tally| self.ends_wait(tally));
         }
         Ok(())
     }
@@ -151,5 +157,15 @@ impl CountdownLatch {
             .delete(Delete::prefix(self.keys().prefix()))
             .await?;
         Ok(())
+    }
+}
+
+/// Returns the latch's state from a transaction that ends with [`CountdownLatch::reads`].
+fn tally(response: &pb::TxnResponse) -> Tally {
+    let first = response.responses.len().saturating_sub(2);
+    let stored = pairs(response, first).first();
+    Tally {
+        count: stored.map(|pair| pair.value.clone()),
+        arrived: count(response, first + 1),
     }
 }

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use baton_client::{Code, Error as ClientError, WatchError};
 
+/// Log target for a recipe that cannot do its job although the cluster is available, and for its recovery. batonctl prints
+/// these events.
+pub(crate) const OUTAGE: &str = "baton_recipes::outage";
+
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// Longest pause between two attempts.
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -27,6 +31,7 @@ impl Backoff {
 pub(crate) fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::Unavailable { .. } | ClientError::Unknown { .. } => true,
+        ClientError::Refused(refusal) if refusal.is_rate_limited() => true,
         ClientError::Refused(refusal) => matches!(
             refusal.code,
             Code::Unavailable
@@ -40,7 +45,7 @@ pub(crate) fn is_transient(error: &ClientError) -> bool {
     }
 }
 
-/// Whether a new read and a new watch may succeed, as they do after a compaction.
+/// Whether a new read and a new watch may succeed, as they do after a compaction, a disconnect or a cluster reset.
 pub(crate) fn is_transient_watch(error: &WatchError) -> bool {
     match error {
         WatchError::Failed(error) => is_transient(error),

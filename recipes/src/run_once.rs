@@ -1,11 +1,15 @@
 //! One-time tasks: one caller runs the task under a lock, and all callers get its result.
 
-use baton_client::{Delete, Get};
+use std::collections::BTreeSet;
+
+use baton_client::mvccpb::event::EventType;
+use baton_client::{Delete, Get, Watch, WatchError};
 use baton_recipes_core::run_once;
 use bytes::Bytes;
 
 use crate::hold::Kind;
 use crate::name::check_segment;
+use crate::retry::is_transient;
 use crate::{Acquire, Error, Grant, MutexGuard, Name, Session};
 
 /// A one-time task, such as a migration. The first caller runs it; the other callers wait and receive its result.
@@ -58,6 +62,8 @@ impl RunOnce {
     /// effects outside the store can therefore happen more than once, unless you fence them with the token of the [`Grant`]. The
     /// result is stored once, by a write that is fenced by the task's lock.
     ///
+    /// A caller that was waiting when the task completed gets the result, even if the result is [forgotten](Self::forget) at once.
+    ///
     /// Dropping the future drops `work` and lets the next waiter start.
     ///
     /// # Errors
@@ -79,6 +85,19 @@ impl RunOnce {
             return Ok(result);
         }
         let mut lost = turn.lost();
+        let forgotten = tokio::select! {
+            biased;
+            reason = &mut lost => return Err(Error::Lost(reason).into()),
+            forgotten = self.forgotten_result(&lock, turn.grant().token().revision()) => forgotten,
+        };
+        match forgotten {
+            Ok(Some(result)) => return Ok(result),
+            Err(WatchError::Failed(error)) if is_transient(&error) => {
+                return Err(Error::from(error).into());
+            }
+            // Without the history, the current state decides: the task is not done.
+            Ok(None) | Err(_) => {}
+        }
         let result = tokio::select! {
             biased;
             reason = &mut lost => return Err(Error::Lost(reason).into()),
@@ -96,6 +115,43 @@ impl RunOnce {
         };
         session.retry("store result", keep).await??;
         Ok(result)
+    }
+
+    /// Searches the history for a result that existed during the wait of the lock's holder, which began at `enqueued`.
+    async fn forgotten_result(
+        &self,
+        lock: &Name,
+        enqueued: i64,
+    ) -> Result<Option<Bytes>, WatchError> {
+        let client = self.session.client();
+        let key = run_once::result_key(&self.name);
+        // The result's key sorts after the wait queue.
+        let (start, end) = (lock.prefix(), format!("{key}\0"));
+        let then = client.get(Get::range(&start, &end).revision(enqueued));
+        let mut ahead = BTreeSet::new();
+        for pair in then.await?.kvs {
+            if pair.key == key {
+                return Ok(Some(pair.value));
+            }
+            if pair.key.starts_with(start.as_bytes()) && pair.create_revision < enqueued {
+                ahead.insert(pair.key);
+            }
+        }
+        if ahead.is_empty() {
+            return Ok(None);
+        }
+        let watch = Watch::range(&start, &end).from(enqueued + 1);
+        let mut watcher = client.watch(watch).await?;
+        while !ahead.is_empty() {
+            for event in watcher.next().await?.events {
+                match (event.r#type(), event.kv) {
+                    (EventType::Put, Some(pair)) if pair.key == key => return Ok(Some(pair.value)),
+                    (EventType::Delete, Some(pair)) => _ = ahead.remove(&pair.key),
+                    _ => {}
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Deletes the stored result, so that the task can run again.

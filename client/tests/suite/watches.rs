@@ -5,7 +5,8 @@ use baton_test_cluster::process::{Cluster, Program, poll_again};
 
 use crate::proxy::{Mode, Proxy};
 use crate::{
-    add_fallback, grant, in_use, on_both, put_with_retry, short_attempt_client, single, three,
+    add_fallback, grant, in_use, on_both, options, put_with_retry, short_attempt_client, single,
+    three,
 };
 
 on_both!(
@@ -13,6 +14,7 @@ on_both!(
     a_watch_starts_at_a_past_revision,
     a_watch_resumes_when_its_member_is_killed,
     events_during_an_outage_are_delivered_after_it,
+    a_watch_ends_if_the_cluster_has_another_history,
     a_watch_from_a_compacted_revision_fails,
     a_slow_reader_misses_no_event_and_blocks_no_other_watch,
     a_watch_of_an_empty_range_is_rejected_with_the_reason,
@@ -106,6 +108,37 @@ async fn events_during_an_outage_are_delivered_after_it(program: Program) {
     proxy.set(Mode::Pass);
     assert_eq!(read_to(&mut idle, second).await, [first, second]);
     assert_eq!(read_to(&mut past, second).await, [first, second]);
+}
+
+async fn a_watch_ends_if_the_cluster_has_another_history(program: Program) {
+    let (mut cluster, direct) = single(&program).await;
+    let proxy = Proxy::of(&cluster.urls()[0]).await;
+    let client = Client::with_options([proxy.endpoint()], options()).expect("client");
+    let mut rewritten = watch(&client, Watch::key("a")).await;
+    let mut deleted = watch(&client, Watch::key("a").deletes()).await;
+    let mut ahead = watch(&client, Watch::key("b")).await;
+    read_to(&mut rewritten, put(&direct, "a", "old").await).await;
+    direct.delete("a").await.expect("delete");
+    deleted.next().await.expect("event");
+    read_to(&mut rewritten, put(&direct, "a", "old").await).await;
+    put(&direct, "other", "").await;
+    read_to(&mut ahead, put(&direct, "b", "").await).await;
+
+    proxy.set(Mode::Cut);
+    cluster.members[0].kill();
+    std::fs::remove_dir_all(cluster.members[0].data_directory()).expect("a data directory");
+    cluster.members[0].start().expect("start");
+    cluster.ready().await.expect("ready");
+    // Same cluster ID, and past the revisions of the first two watches.
+    let direct = Client::with_options(cluster.urls(), options()).expect("client");
+    for _ in 0..4 {
+        put(&direct, "a", "new").await;
+    }
+    proxy.set(Mode::Pass);
+    for mut watcher in [rewritten, deleted, ahead] {
+        let ended = watcher.next().await;
+        assert!(matches!(ended, Err(WatchError::Reset { .. })), "{ended:?}");
+    }
 }
 
 async fn a_watch_from_a_compacted_revision_fails(program: Program) {

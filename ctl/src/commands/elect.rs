@@ -226,7 +226,9 @@ impl Elect {
                     let key = Get::key(&leader.candidate.key).revision(leader.revision);
                     match context.client.get(key).await {
                         Ok(found) => context.output.print(&Reply::Get(&found))?,
-                        Err(error) if error.refusal().is_some_and(|it| it.is_compacted()) => {}
+                        // The observer reports the current leader after a compaction or a cluster reset.
+                        Err(baton_client::Error::Refused(refusal))
+                            if refusal.is_compacted() || refusal.is_future_revision() => {}
                         Err(error) => return Err(error.into()),
                     }
                 }

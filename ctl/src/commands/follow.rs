@@ -15,7 +15,8 @@ use crate::signals::{Signals, exit_code_for};
 Prints one line of JSON for each state of the prefix, which suits scripts that need live
 configuration. Values changed in one transaction appear together. Changes in quick succession may
 be coalesced, so a script can miss intermediate states. Values that are not UTF-8 are omitted. If
-no server is reachable, the command waits and reconnects.
+no server is reachable, the command says so on standard error and reconnects. It then reloads all
+values, so it also follows a cluster that was reset or restored from a backup.
 
 Example:
   batonctl follow config/mail/ | while read -r config; do

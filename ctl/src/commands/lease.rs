@@ -14,7 +14,8 @@ use super::{lease_id, text};
 use crate::context::Context;
 use crate::error::{BAD_CONNECTION, Failure, Result, status_text};
 use crate::go;
-use crate::output::{Format, Reply, print_stderr};
+use crate::outage::Outage;
+use crate::output::{Format, Reply};
 
 /// Grant, renew and revoke leases, which delete their keys on expiry
 #[derive(Debug, Subcommand)]
@@ -131,11 +132,13 @@ impl KeepAlive {
                 Err(status) => Err(Failure::from(status).with_code(BAD_CONNECTION)),
             };
         }
+        let mut outage = Outage::default();
         'streams: loop {
             let mut renewals = Renewals::open(context, id).await?;
             loop {
                 match renewals.next().await {
                     Ok(Some(response)) => {
+                        outage.recovered("the lease is being renewed again");
                         output.print(&Reply::KeepAlive(&response))?;
                         let ttl = Duration::from_secs(u64::try_from(response.ttl).unwrap_or(0));
                         tokio::time::sleep(ttl / 3).await;
@@ -143,7 +146,8 @@ impl KeepAlive {
                     }
                     Ok(None) => break 'streams,
                     Err(status) => {
-                        print_stderr(format_args!("{}; retrying", status_text(&status)));
+                        let cause = status_text(&status);
+                        outage.failed(format_args!("cannot renew the lease ({cause}); retrying"));
                         tokio::time::sleep(RETRY).await;
                         break;
                     }

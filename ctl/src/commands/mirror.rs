@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Delete, Get, Op, Put, Txn, Watch, WatchError};
+use baton_proto::mvccpb::KeyValue;
 use baton_proto::mvccpb::event::EventType;
 use bytes::Bytes;
 use clap::Args;
@@ -25,7 +26,8 @@ Copies the existing keys, then replicates changes until it fails or is interrupt
 seconds, it prints the number of keys written and deleted at the destination. Leases are not copied.
 
 On exit, it prints the --rev value to resume from. If you restart without --rev, all keys are copied
-again, and keys deleted from the source in the meantime remain at the destination.
+again, and keys deleted from the source in the meantime remain at the destination. If the source is
+reset or restored from a backup, the command fails and leaves the destination as it is.
 
 Example:
   batonctl make-mirror --prefix config/ --dest-prefix backup/config/ 10.0.0.9:2379"
@@ -112,7 +114,9 @@ struct Mirror {
 }
 
 /// Number of keys per range request.
-const PAGE: i64 = 1000;
+const PAGE: usize = 1000;
+/// Number of keys per keys-only request.
+const LISTED_KEYS: i64 = 100_000;
 /// Maximum bytes of keys and values per transaction of the initial copy. Servers reject requests above 1.5 MiB.
 const SIZE_MAX: usize = 1 << 20;
 /// Interval between reports of the number of mirrored operations.
@@ -123,26 +127,33 @@ impl Mirror {
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
             output::print(format!("{}\n", self.copied.load(Ordering::Relaxed)))?;
-            // The watch retries silently and forever, so probe the source to report an outage.
-            let any = Get::prefix(&self.prefix).limit(1).keys_only();
-            if let Err(error) = self.from.get(any).await {
-                print_stderr(format_args!(
-                    "batonctl: the source is unavailable; mirroring resumes when it responds: {error}"
-                ));
-            }
         }
     }
 
     async fn run(&self) -> Result<()> {
-        if self.next.load(Ordering::Relaxed) <= 0 {
-            let copied = self.copy_all().await?;
-            self.next.store(copied + 1, Ordering::Relaxed);
+        let now = self
+            .from
+            .get(Get::prefix(&self.prefix).count_only())
+            .await?;
+        let now = now.header.map_or(0, |header| header.revision);
+        let given = Some(self.next.load(Ordering::Relaxed)).filter(|next| *next > 0);
+        let next = given.unwrap_or(now + 1);
+        if next > now + 1 {
+            print_stderr(format_args!(
+                "batonctl: the source is only at revision {now}, so nothing is mirrored until it reaches --rev={next}; if it was reset or restored, restart without --rev"
+            ));
         }
-        let next = self.next.load(Ordering::Relaxed);
+        // Watch before copying, so that a reset of the source during the copy is detected too.
         let watch = Watch::prefix(&self.prefix).from(next).progress();
-        let mut watcher = self.from.watch(watch).await.map_err(watch_failure)?;
+        let watcher = self.from.watch(watch).await;
+        let mut watcher = watcher.map_err(|error| self.watch_failure(error))?;
+        if given.is_none() {
+            self.copy_all(now).await?;
+            self.next.store(next, Ordering::Relaxed);
+        }
         loop {
-            let notification = watcher.next().await.map_err(watch_failure)?;
+            let notification = watcher.next().await;
+            let notification = notification.map_err(|error| self.watch_failure(error))?;
             let mut operations = Vec::new();
             let mut revision = 0;
             for event in &notification.events {
@@ -163,35 +174,40 @@ impl Mirror {
         }
     }
 
-    /// Copies all keys under the prefix at a single revision, and returns that revision.
-    async fn copy_all(&self) -> Result<i64> {
+    /// Copies all keys under the prefix as of `revision`.
+    async fn copy_all(&self, revision: i64) -> Result<()> {
         let whole = Get::prefix(&self.prefix);
-        let (mut from, end) = (whole.request.key.clone(), whole.request.range_end.clone());
-        let mut revision = 0;
+        let (mut from, end) = (whole.request.key.to_vec(), whole.request.range_end);
         loop {
-            let page = Get::range(&from, &end).revision(revision).limit(PAGE);
-            let found = self.from.get(page).await?;
-            if revision == 0 {
-                revision = found.header.map_or(0, |header| header.revision);
+            // A server counts all keys of a range, whatever the limit. Listing the keys first gives each page an exact range.
+            let names = Get::range(&from, &end).revision(revision).keys_only();
+            let names = self.from.get(names.limit(LISTED_KEYS)).await?;
+            for page in names.kvs.chunks(PAGE) {
+                let (Some(first), Some(last)) = (page.first(), page.last()) else {
+                    continue;
+                };
+                from = [&last.key[..], b"\0"].concat();
+                let page = Get::range(&first.key, &from).revision(revision);
+                self.copy(&self.from.get(page).await?.kvs).await?;
             }
-            let (mut operations, mut size) = (Vec::new(), 0);
-            for pair in &found.kvs {
-                let more = pair.key.len() + pair.value.len();
-                if operations.len() >= self.operations_max || size + more > SIZE_MAX {
-                    self.write(&mut operations).await?;
-                    size = 0;
-                }
-                size += more;
-                operations.push(Op::from(Put::new(self.renamed(&pair.key), &pair.value)));
+            if !names.more {
+                return Ok(());
             }
-            self.write(&mut operations).await?;
-            let Some(last) = found.kvs.last().filter(|_| found.more) else {
-                return Ok(revision);
-            };
-            let mut next = last.key.to_vec();
-            next.push(0);
-            from = next.into();
         }
+    }
+
+    async fn copy(&self, pairs: &[KeyValue]) -> Result<()> {
+        let (mut operations, mut size) = (Vec::new(), 0);
+        for pair in pairs {
+            let more = pair.key.len() + pair.value.len();
+            if operations.len() >= self.operations_max || size + more > SIZE_MAX {
+                self.write(&mut operations).await?;
+                size = 0;
+            }
+            size += more;
+            operations.push(Op::from(Put::new(self.renamed(&pair.key), &pair.value)));
+        }
+        self.write(&mut operations).await
     }
 
     fn renamed(&self, key: &[u8]) -> Vec<u8> {
@@ -210,14 +226,23 @@ impl Mirror {
         self.copied.fetch_add(count, Ordering::Relaxed);
         Ok(())
     }
-}
 
-fn watch_failure(error: WatchError) -> Failure {
-    match error {
-        WatchError::Compacted { .. } => {
-            Failure::error("etcdserver: mvcc: required revision has been compacted")
+    fn watch_failure(&self, error: WatchError) -> Failure {
+        match error {
+            WatchError::Compacted { .. } => {
+                Failure::error("etcdserver: mvcc: required revision has been compacted")
+            }
+            // The destination may now hold the only copy of the data, so it must not follow the source automatically.
+            WatchError::Reset { reason } => {
+                // There is no revision to resume from.
+                self.next.store(0, Ordering::Relaxed);
+                Failure::error(format!(
+                    "the source was reset or restored from a backup: {reason}\nThe destination keeps the earlier keys. To mirror \
+                     the new state, delete them and restart without --rev."
+                ))
+            }
+            WatchError::Failed(error) => error.into(),
+            error => Failure::error(error.to_string()),
         }
-        WatchError::Failed(error) => error.into(),
-        error => Failure::error(error.to_string()),
     }
 }

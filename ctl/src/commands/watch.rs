@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use baton_client::Raw;
+use baton_client::{Raw, ResumePoint, WatchError};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::Event;
 use clap::{Args, Parser};
@@ -24,6 +24,7 @@ use crate::context::Context;
 use crate::error::{ERROR, Failure, INTERRUPTED, INVALID_INPUT, Result, status_text};
 use crate::flags;
 use crate::go;
+use crate::outage::Outage;
 use crate::output::{self, Reply, print_stderr};
 
 /// Stream changes to a key or a range of keys
@@ -31,7 +32,8 @@ use crate::output::{self, Reply, print_stderr};
 #[command(
     override_usage = "batonctl watch [options] [KEY] [RANGE_END] [-- COMMAND...]",
     after_help = "\
-Runs until interrupted, and resumes on another endpoint if a member fails.
+Runs until interrupted, and resumes on another endpoint if a member fails. Exits with code 5 if the
+cluster was reset or restored from a backup in the meantime.
 
 A command, if given, runs once per event with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE,
 ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment. The last three are double-quoted and
@@ -233,13 +235,13 @@ fn is_command_failure(failure: &Failure) -> bool {
 struct Stream {
     context: Context,
     request: pb::WatchCreateRequest,
+    resume_point: ResumePoint,
     command: Vec<OsString>,
     /// Number of reconnection attempts, which selects the next endpoint.
     attempts: usize,
     /// When the stream broke, if no response has arrived since.
     broken: Option<Instant>,
-    /// Whether the current outage has been reported.
-    is_reported: bool,
+    outage: Outage,
 }
 
 /// Why a stream ended.
@@ -254,11 +256,12 @@ impl Stream {
     fn new(context: Context, request: pb::WatchCreateRequest, command: Vec<OsString>) -> Self {
         Self {
             context,
+            resume_point: ResumePoint::new(&request),
             request,
             command,
             attempts: 0,
             broken: None,
-            is_reported: false,
+            outage: Outage::default(),
         }
     }
 
@@ -273,11 +276,11 @@ impl Stream {
             // Require a leader, so that a partitioned member ends the watch instead of going silent.
             let leader = AsciiMetadataValue::from_static("true");
             opening.metadata_mut().insert("hasleader", leader);
-            let mut client = WatchClient::new(raw).max_decoding_message_size(usize::MAX);
+            let mut client = WatchClient::new(raw.clone()).max_decoding_message_size(usize::MAX);
             let ended = match client.watch(opening).await {
                 Ok(responses) => {
                     let mut responses = responses.into_inner();
-                    self.follow(&mut responses, &requests, &mut progress)
+                    self.follow(&raw, &mut responses, &requests, &mut progress)
                         .await?
                 }
                 Err(status) => Ended::Disconnected(status),
@@ -295,37 +298,58 @@ impl Stream {
                     ));
                 }
             }
-            let text = "watch is canceled by the server";
-            return Err(Failure::new(INTERRUPTED, text));
+            return Err(canceled());
         }
     }
 
     /// Connects to the next reachable member. Retries forever, because a cluster that was reachable once is expected to
-    /// recover.
+    /// recover. Fails if the cluster has been reset.
     async fn reconnect(&mut self, why: &Status) -> Result<Raw> {
         let endpoints = self.context.client.endpoints();
+        let mut cause = why.message().to_owned();
         let broken = *self.broken.get_or_insert_with(Instant::now);
         loop {
             tokio::time::sleep(RECONNECT_DELAY).await;
-            if !self.is_reported && broken.elapsed() >= OUTAGE_REPORT_DELAY {
-                self.is_reported = true;
-                print_stderr(format_args!(
-                    "batonctl: the watch was interrupted ({}); it resumes when a member at {} becomes available",
-                    why.message(),
+            if broken.elapsed() >= OUTAGE_REPORT_DELAY {
+                self.outage.failed(format_args!(
+                    "the watch was interrupted ({cause}); it resumes when a member at {} becomes available",
                     endpoints.join(", ")
                 ));
             }
             self.attempts += 1;
             let endpoint = &endpoints[self.attempts % endpoints.len()];
             let client = self.context.client.at(endpoint)?;
-            if let Ok(Ok(raw)) = tokio::time::timeout(CONNECT_TIMEOUT, client.raw()).await {
-                return Ok(raw);
+            let raw = match tokio::time::timeout(CONNECT_TIMEOUT, client.raw()).await {
+                Ok(Ok(raw)) => raw,
+                Ok(Err(error)) => {
+                    cause = error.to_string();
+                    continue;
+                }
+                Err(_) => {
+                    cause = client.endpoint_failures().unwrap_or(cause);
+                    continue;
+                }
+            };
+            let limit = self.context.flags.command_timeout;
+            match tokio::time::timeout(limit, self.resume_point.verify(&raw)).await {
+                Ok(Ok(())) => return Ok(raw),
+                Ok(Err(error @ WatchError::Reset { .. })) => {
+                    print_stderr(format_args!(
+                        "watch was canceled ({error}); read the keys again, then start a new watch"
+                    ));
+                    return Err(canceled());
+                }
+                Ok(Err(WatchError::Failed(baton_client::Error::Unavailable { last, .. }))) => {
+                    cause = last
+                }
+                Ok(Err(_)) | Err(_) => {}
             }
         }
     }
 
     async fn follow(
         &mut self,
+        via: &Raw,
         responses: &mut Streaming<pb::WatchResponse>,
         requests: &mpsc::Sender<pb::WatchRequest>,
         progress: &mut mpsc::Receiver<()>,
@@ -355,8 +379,12 @@ impl Stream {
                 return Ok(Ended::Canceled);
             }
             self.broken = None;
-            if std::mem::take(&mut self.is_reported) {
-                print_stderr("batonctl: the watch has resumed");
+            self.outage.recovered("the watch has resumed");
+            self.resume_point.record(&response);
+            if let Some(sample) = self.resume_point.sample(via)
+                && let Some(sample) = sample.await
+            {
+                self.resume_point.keep(sample);
             }
             let revision = response.header.map_or(0, |header| header.revision);
             if response.created {
@@ -416,6 +444,10 @@ const OUTAGE_REPORT_DELAY: Duration = Duration::from_secs(5);
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Timeout for connecting to one member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+fn canceled() -> Failure {
+    Failure::new(INTERRUPTED, "watch is canceled by the server")
+}
 
 fn request(union: RequestUnion) -> pb::WatchRequest {
     pb::WatchRequest {

@@ -7,6 +7,8 @@
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
+use baton_proto::mvccpb::Event;
+use baton_proto::mvccpb::event::EventType;
 use bytes::Bytes;
 
 use crate::txn;
@@ -80,6 +82,42 @@ impl Latch<'_> {
         }
         success.push(txn::range(self.count_arrivals()));
         txn::when(vec![txn::if_created(&key, created)], success)
+    }
+}
+
+/// The state of a latch at one revision. A waiter reads it once and then applies every revision, because a latch may be open
+/// for only one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tally {
+    /// The value of the count key, or `None` before the first arrival.
+    pub count: Option<Bytes>,
+    /// The number of arrivals.
+    pub arrived: u64,
+}
+
+impl Tally {
+    /// Applies the events under the latch's prefix, and stops after the first revision at which `is_final` holds.
+    pub fn replay(&mut self, latch: Latch<'_>, events: &[Event], is_final: impl Fn(&Self) -> bool) {
+        let (count_key, arrivals) = (latch.count_key(), latch.arrivals_prefix());
+        let revision = |event: &Event| event.kv.as_ref().map(|pair| pair.mod_revision);
+        for events in events.chunk_by(|a, b| revision(a) == revision(b)) {
+            for event in events {
+                let Some(pair) = &event.kv else { continue };
+                let is_put = event.r#type() == EventType::Put;
+                if pair.key == count_key {
+                    self.count = is_put.then(|| pair.value.clone());
+                } else if pair.key.starts_with(&arrivals) {
+                    self.arrived = match is_put {
+                        // A repeated arrival rewrites its key, so only version 1 counts.
+                        true => self.arrived + u64::from(pair.version == 1),
+                        false => self.arrived.saturating_sub(1),
+                    };
+                }
+            }
+            if is_final(self) {
+                return;
+            }
+        }
     }
 }
 

@@ -31,14 +31,16 @@ use last_good::LastGood;
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 pub struct Config<T> {
     state: watch::Receiver<State<T>>,
-    /// Revision of the last value that [`changed`](Self::changed) returned, or of the initial value.
-    seen: i64,
+    /// Generation of the last value that [`changed`](Self::changed) returned, or of the initial value.
+    seen: u64,
     _task: Arc<Task>,
 }
 
 struct State<T> {
     value: Arc<T>,
     revision: i64,
+    /// Number of values applied after the initial one. Revisions cannot serve, because they repeat after a cluster reset.
+    generation: u64,
     fault: Option<Error>,
 }
 
@@ -145,12 +147,13 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                     State {
                         value,
                         revision,
+                        generation: 0,
                         fault,
                     },
                 )
             }
         };
-        let seen = state.revision;
+        let seen = state.generation;
         let (sender, state) = watch::channel(state);
         let cache = cache.ok();
         let task = Task::spawn(source.follow(client, cache, texts, sender));
@@ -202,14 +205,14 @@ impl<T> Config<T> {
     }
 
     /// Waits for a new configuration and returns it. Returns immediately if one was applied since the last call, or since
-    /// opening. A clone inherits the last revision that its original has seen.
+    /// opening. A clone inherits the last configuration that its original has seen.
     ///
     /// Cancel safe.
     pub async fn changed(&mut self) -> Arc<T> {
         let seen = self.seen;
-        let changed = self.state.wait_for(|state| state.revision != seen).await;
+        let changed = self.state.wait_for(|state| state.generation != seen).await;
         if let Ok(state) = changed {
-            self.seen = state.revision;
+            self.seen = state.generation;
             return state.value.clone();
         }
         // The sender is dropped only if the runtime is shutting down.
@@ -261,6 +264,7 @@ impl<T: DeserializeOwned> Source<T> {
             State {
                 value,
                 revision,
+                generation: 0,
                 fault,
             },
         ))
@@ -309,9 +313,11 @@ impl<T: DeserializeOwned> Source<T> {
                         revision,
                         "applied a new configuration"
                     );
+                    let generation = state.borrow().generation + 1;
                     state.send_replace(State {
                         value: Arc::new(value),
                         revision,
+                        generation,
                         fault: None,
                     });
                     self.save_last_good(revision, &texts).await;

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use baton_client::mvccpb::{KeyValue, event::EventType};
 use baton_client::{Client, Get, Notification, Watch, WatchError, Watcher};
-use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 
 use crate::mutex::Waiter;
@@ -34,16 +33,17 @@ pub enum LeaderEvent {
         /// As of this revision.
         at: i64,
     },
-    /// Some changes were compacted before they could be read. An event follows if the leader differs from the last one reported.
+    /// Some changes were compacted before they could be read, or the cluster was reset. An event follows if the leader differs
+    /// from the last one reported.
     Resynced,
 }
 
 /// The state that was last reported.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 enum Reported {
     Nothing,
     NoLeader,
-    Leader { key: Bytes, term: i64, version: i64 },
+    Leader(KeyValue),
 }
 
 impl Reported {
@@ -59,18 +59,11 @@ impl Reported {
             *self = Self::NoLeader;
             return Ok(is_change.then_some(LeaderEvent::NoLeader { at: revision }));
         };
-        let before = std::mem::replace(
-            self,
-            Self::Leader {
-                key: first.key.clone(),
-                term: first.create_revision,
-                version: first.mod_revision,
-            },
-        );
+        let before = std::mem::replace(self, Self::Leader(first.clone()));
         let (is_same, is_old) = match &before {
-            Self::Leader { key, term, version } => (
-                *key == first.key && *term == first.create_revision,
-                *version == first.mod_revision,
+            Self::Leader(before) => (
+                before.key == first.key && before.create_revision == first.create_revision,
+                *before == first,
             ),
             _ => (false, false),
         };
@@ -104,7 +97,11 @@ impl Observer {
         self.name.check()?;
         let mut backoff = Backoff::new();
         loop {
-            if let Some(event) = self.pending.pop_front() {
+            // Start the watch before returning a read. The caller may not poll again until after a cluster reset, which only a
+            // running watch detects.
+            if (self.watcher.is_some() || self.seen.is_none())
+                && let Some(event) = self.pending.pop_front()
+            {
                 return Ok(event);
             }
             let result = match self.seen {
@@ -116,9 +113,9 @@ impl Observer {
                 Ok(()) if self.watcher.is_some() => backoff = Backoff::new(),
                 Ok(()) => {}
                 Err(WatchError::Failed(error)) if !is_transient(&error) => return Err(error.into()),
-                Err(WatchError::Compacted { .. }) => {
+                Err(WatchError::Compacted { .. } | WatchError::Reset { .. }) => {
                     self.seen = None;
-                    return Ok(LeaderEvent::Resynced);
+                    self.pending.push_back(LeaderEvent::Resynced);
                 }
                 Err(error) => {
                     tracing::debug!(name = %self.name, "retrying election observation: {error}");
@@ -142,17 +139,15 @@ impl Observer {
         Ok(())
     }
 
-    /// Waits for a change after the revision `seen`.
+    /// Starts a watch after the revision `seen`, or waits for the next change if one is running.
     async fn watch(&mut self, seen: i64) -> Result<(), WatchError> {
-        let watcher = match &mut self.watcher {
-            Some(watcher) => watcher,
-            none => {
-                let watch = match &self.reported {
-                    Reported::Leader { key, .. } => Watch::key(key),
-                    _ => Watch::prefix(self.name.prefix()).puts(),
-                };
-                none.insert(self.client.watch(watch.from(seen + 1)).await?)
-            }
+        let Some(watcher) = &mut self.watcher else {
+            let watch = match &self.reported {
+                Reported::Leader(pair) => Watch::key(&pair.key),
+                _ => Watch::prefix(self.name.prefix()).puts(),
+            };
+            self.watcher = Some(self.client.watch(watch.from(seen + 1)).await?);
+            return Ok(());
         };
         let notification = watcher.next().await?;
         self.seen = Some(notification.revision);
@@ -164,7 +159,7 @@ impl Observer {
 
     async fn changed(&mut self, notification: Notification) -> Result<(), WatchError> {
         let put = EventType::Put as i32;
-        if matches!(self.reported, Reported::Leader { .. })
+        if matches!(self.reported, Reported::Leader(_))
             && notification.events.iter().all(|event| event.r#type == put)
         {
             let pairs = notification.events.into_iter().filter_map(|event| event.kv);
@@ -204,6 +199,8 @@ pub(super) fn events(
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     fn pair(key: &'static str, create_revision: i64, mod_revision: i64) -> Option<KeyValue> {

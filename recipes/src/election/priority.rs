@@ -117,7 +117,10 @@ impl Election {
         };
         let own = Watch::key(own).puts().from(from);
         let other = Watch::key(blocker.key).deletes().from(from);
-        let (mut own, mut other) = tokio::try_join!(client.watch(own), client.watch(other))?;
+        let (mut own, mut other) = tokio::try_join!(
+            client.watch_until_disconnect(own),
+            client.watch_until_disconnect(other)
+        )?;
         loop {
             let notification = tokio::select! {
                 notification = own.next() => notification?,

@@ -265,7 +265,7 @@ impl Grant {
                 }
                 let from = revision(response.header.as_ref()) + 1;
                 let watch = Watch::key(&key).from(from).puts();
-                if let Ok(mut watcher) = self.client().watch(watch).await {
+                if let Ok(mut watcher) = self.client().watch_until_disconnect(watch).await {
                     while let Ok(notification) = watcher.next().await {
                         if !notification.events.is_empty() {
                             break;

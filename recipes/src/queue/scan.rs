@@ -241,7 +241,7 @@ impl Inner {
     pub(super) async fn wait_for_change(&self, revision: i64) -> Result<(), WatchError> {
         let (start, end) = self.keys.wake_range();
         let watch = Watch::range(start, end).from(revision + 1).progress();
-        let mut watcher = self.session.client().watch(watch).await?;
+        let mut watcher = self.session.client().watch_until_disconnect(watch).await?;
         while !needs_scan(&self.keys, &watcher.next().await?.events) {}
         Ok(())
     }

@@ -1,7 +1,9 @@
-//! Barrier: revisions, cancellation, and broken or compacted watches.
+//! Barrier: revisions, cancellation, and broken or compacted watches. Also short-lived states of the other recipes that wait.
+
+use std::time::Duration;
 
 use baton_client::{Client, Put};
-use baton_recipes::Barrier;
+use baton_recipes::{Barrier, CountdownLatch, Error};
 
 use crate::support::{Server, count_watch_streams, on_both};
 
@@ -62,6 +64,56 @@ on_both! {
         assert!(!waiter.is_finished());
         let opened = direct.open().await.unwrap();
         assert!(waiter.await.unwrap().unwrap() >= opened);
+    }
+
+    async fn a_disconnected_waiter_passes_a_barrier_that_opened_in_compacted_history(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        let mut watched = count_watch_streams(&proxy);
+        let direct = Barrier::new(&server.client, "gate").unwrap();
+        direct.close().await.unwrap();
+        let barrier = Barrier::new(&client, "gate").unwrap();
+        let waiter = tokio::spawn(async move { barrier.wait().await });
+        watched.wait_for(|streams| *streams >= 1).await.unwrap();
+        proxy.cut();
+        let opened = direct.open().await.unwrap();
+        server.compact(direct.close().await.unwrap()).await;
+        proxy.heal();
+        assert_eq!(waiter.await.unwrap().unwrap(), opened);
+    }
+
+    async fn a_disconnected_waiter_passes_a_latch_that_opened_and_was_reset(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        let mut watched = count_watch_streams(&proxy);
+        let latch = CountdownLatch::new(&client, "l", 2).unwrap();
+        let waiter = tokio::spawn(async move { latch.wait().await });
+        watched.wait_for(|streams| *streams >= 1).await.unwrap();
+        proxy.cut();
+        let direct = CountdownLatch::new(&server.client, "l", 2).unwrap();
+        for round in [&["a"][..], &["a", "b"]] {
+            for who in round {
+                direct.arrive(who).await.unwrap();
+            }
+            direct.reset().await.unwrap();
+        }
+        proxy.heal();
+        waiter.await.unwrap().unwrap();
+    }
+
+    async fn a_disconnected_waiter_gets_a_result_that_was_forgotten(server: Server) {
+        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
+        let direct = server.long_session().await.run_once("w").unwrap();
+        let mut waiter = None;
+        let first = direct.run(|_| async {
+            let once = session.run_once("w").unwrap();
+            waiter = Some(tokio::spawn(async move { once.run(async |_| Ok::<_, Error>("second")).await }));
+            server.wait_for_count("baton.recipes/once/w/line/", 2).await;
+            proxy.cut();
+            Ok::<_, Error>("first")
+        });
+        first.await.unwrap();
+        direct.forget().await.unwrap();
+        proxy.heal();
+        assert_eq!(waiter.unwrap().await.unwrap().unwrap(), "first");
     }
 
     async fn a_waiter_that_is_dropped_leaves_nothing_behind(server: Server) {

@@ -1,16 +1,16 @@
 //! The countdown latch RPCs. A request with a count of 0 uses the stored count.
 
-use baton_proto::etcdserverpb::TxnResponse;
 use baton_proto::etcdserverpb::response_op::Response;
+use baton_proto::etcdserverpb::{RangeRequest, TxnResponse};
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use baton_recipes_core::latch::{Latch, missing};
+use baton_recipes_core::latch::{Latch, Tally, missing};
 use baton_recipes_core::{parse_decimal, txn};
-use baton_state_machine::KeyRange;
+use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::dedup::{self, with_note};
-use super::wait_queue::ChangeListener;
+use super::events::Events;
 use super::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_segment, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -73,7 +73,8 @@ pub(crate) async fn reset(
     coordinator.rpc.write(caller, delete).await.map(drop)
 }
 
-/// Streams the number of missing participants until it is 0. The caller has validated the latch's name.
+/// Streams the number of missing participants until it is 0, even if a reset follows at once. The caller has validated the
+/// latch's name.
 pub(crate) async fn wait(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -81,28 +82,65 @@ pub(crate) async fn wait(
     responses: &Responses<pb::WaitAtLatchResponse>,
 ) -> Result<(), RpcError> {
     let latch = Latch(&request.latch);
-    let all = txn::prefix(&latch.prefix());
-    let changes =
-        ChangeListener::of_range(coordinator.core(), &KeyRange::new(all.key, all.range_end));
-    coordinator.core().read_barrier().await?;
+    let core = coordinator.core();
+    core.read_barrier().await?;
     let caller = &coordinator.established(caller)?;
+    let missing_in = |tally: &Tally| -> Result<u32, RpcError> {
+        let count = agreed(tally.count.as_ref(), request.count)?;
+        Ok(missing(count, tally.arrived))
+    };
+    let (mut tally, mut events) = subscribe(coordinator, caller, latch).await?;
     let mut sent = None;
     while sent != Some(0) {
-        let (count, _) = agreed_count(coordinator, caller, latch, request.count).await?;
-        let (arrivals, _) =
-            scan::range(coordinator.core(), caller, &latch.count_arrivals()).await?;
-        let missing = missing(count, arrivals.count);
+        let arrivals = latch.count_arrivals();
+        core.state().read().may_read(Some(caller), &arrivals)?;
+        let missing = missing_in(&tally)?;
         if sent != Some(missing) {
             sent = Some(missing);
             // If the client has disconnected, the call is cancelled anyway.
             let _ = responses
                 .send(Ok(pb::WaitAtLatchResponse { missing }))
                 .await;
-        } else if timeout(KEEPALIVE_INTERVAL, changes.next()).await.is_err() {
+        } else if timeout(KEEPALIVE_INTERVAL, events.ready()).await.is_err() {
             sent = None;
+        } else {
+            match events.read(core).await {
+                Ok(events) => tally.replay(latch, &events, |it| !matches!(missing_in(it), Ok(1..))),
+                Err(RpcError::Compacted) => {
+                    (tally, events) = subscribe(coordinator, caller, latch).await?;
+                }
+                Err(error) => return Err(error),
+            }
         }
     }
     Ok(())
+}
+
+/// Returns the latch's state at one revision, and the events after that revision.
+async fn subscribe(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    latch: Latch<'_>,
+) -> Result<(Tally, Events), RpcError> {
+    let core = coordinator.core();
+    loop {
+        let (arrivals, revision) = scan::range(core, caller, &latch.count_arrivals()).await?;
+        let count = RangeRequest {
+            key: latch.count_key(),
+            revision,
+            ..RangeRequest::default()
+        };
+        let count = scan::range(core, caller, &count).await;
+        let mut count = match count.map_err(RpcError::from) {
+            Err(RpcError::Compacted) => continue,
+            count => count?.0,
+        };
+        let tally = Tally {
+            count: count.kvs.pop().map(|pair| pair.value),
+            arrived: u64::try_from(arrivals.count).unwrap_or(0),
+        };
+        return Ok((tally, Events::after(core, &latch.prefix(), revision)?));
+    }
 }
 
 /// Returns the latch's count and the create revision of its key, which is 0 before the first arrival.
@@ -112,14 +150,21 @@ async fn agreed_count(
     latch: Latch<'_>,
     requested: u32,
 ) -> Result<(u32, i64), RpcError> {
-    let Some(stored) = read(coordinator, caller, &latch.count_key()).await? else {
+    let stored = read(coordinator, caller, &latch.count_key()).await?;
+    let count = agreed(stored.as_ref().map(|pair| &pair.value), requested)?;
+    Ok((count, stored.map_or(0, |pair| pair.create_revision)))
+}
+
+/// Returns the count that applies to a request, given the value of the count key.
+fn agreed(stored: Option<&Bytes>, requested: u32) -> Result<u32, RpcError> {
+    let Some(stored) = stored else {
         return (requested != 0)
-            .then_some((requested, 0))
+            .then_some(requested)
             .ok_or(RpcError::LatchCountMismatch);
     };
-    let count = parse_decimal(&stored.value).ok_or(RpcError::NotAnInteger)?;
+    let count = parse_decimal(stored).ok_or(RpcError::NotAnInteger)?;
     match requested == 0 || requested == count {
-        true => Ok((count, stored.create_revision)),
+        true => Ok(count),
         false => Err(RpcError::LatchCountMismatch),
     }
 }

@@ -17,18 +17,18 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use baton_proto::etcdserverpb::{RangeRequest, WatchResponse};
+use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::{Event, KeyValue, event};
 use baton_proto::v3electionpb::LeaderResponse;
 use baton_state_machine::{EventKind, KeyRange};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use prost::Message;
 use tokio::sync::watch;
 use tonic::Status;
 
 use super::Coordinator;
+use super::events::decode;
 use super::wait_queue;
 use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::core::scan;
@@ -284,7 +284,7 @@ impl Observer {
     }
 
     fn handle_events(&mut self, leader: Option<i64>, batch: &Batch) {
-        for Event { r#type, kv, .. } in batch.events.iter().flat_map(decode) {
+        for Event { r#type, kv, .. } in decode(batch) {
             let Some(kv) = kv else { continue };
             let revision = kv.mod_revision;
             let is_put = r#type == event::EventType::Put as i32;
@@ -301,9 +301,4 @@ impl Observer {
         self.at = at.filter(|_| !planted(Mutant::ObserveSkips));
         self.watch = None;
     }
-}
-
-/// Decodes an event of a batch, which is encoded as a field of a watch response.
-fn decode(event: &Bytes) -> Vec<Event> {
-    WatchResponse::decode(event.clone()).map_or_else(|_| Vec::new(), |response| response.events)
 }

@@ -39,6 +39,28 @@ scenarios! {
         assert_eq!(t.call(Arrive("b", 3)).await, "2");
     }
 
+    async fn a_waiter_passes_a_latch_that_is_reset_as_soon_as_it_opens(t: Test) {
+        // The waiter may start at any time, so the rounds repeat.
+        let rounds = async {
+            loop {
+                assert_eq!(t.call(Arrive("a", 1)).await, "0");
+                t.call(ResetLatch).await;
+            }
+        };
+        tokio::select! { _ = t.call(AwaitLatch(1)) => {}, () = rounds => {} }
+    }
+
+    async fn arrivals_before_a_reset_do_not_count_for_a_waiter(t: Test) {
+        let arrivals = async {
+            assert_eq!(t.call(Arrive("a", 2)).await, "1");
+            t.call(ResetLatch).await;
+            assert_eq!(t.call(Arrive("b", 2)).await, "1");
+        };
+        let mut waiter = Box::pin(t.call(AwaitLatch(2)));
+        tokio::select! { _ = &mut waiter => panic!("the latch opened early"), () = arrivals => {} }
+        tokio::join!(t.call(Arrive("a", 2)), waiter);
+    }
+
     async fn a_barrier_starts_open(t: Test) {
         assert_eq!(t.call(BarrierState).await, "open");
         t.call(AwaitBarrier).await;

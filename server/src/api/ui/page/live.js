@@ -208,8 +208,6 @@ export function follow() {
     let close = () => {}
     let retry = RETRY_MIN
     let timer
-    /** The last revision that each watcher told of. */
-    let told = []
     /** Keys that were deleted while others were still being read, and when. */
     const deleted = new Map()
     /** Counts attempts, so that an old one stops. */
@@ -219,15 +217,13 @@ export function follow() {
         const ranges = readable()
         const own = ++attempt
         let created = 0
-        const isResumed = live.isComplete
-        if (!isResumed) clear()
+        if (!live.isComplete) clear()
         const requests = ranges.map(({ key, end }, index) => ({
             create_request: {
                 watch_id: index + 1,
                 key: btoa(key),
                 range_end: btoa(end),
                 progress_notify: true,
-                ...(isResumed && { start_revision: told[index] + 1 }),
             },
         }))
         const onAnswer = answer => {
@@ -238,16 +234,17 @@ export function follow() {
                 close()
                 return again()
             }
-            const events = answer.events ?? []
-            take(events)
-            if (!answer.created || !isResumed) {
-                told[answer.watch_id - 1] = Number(events.at(-1)?.kv.mod_revision ?? answer.header.revision)
+            // The cluster may have been reset, so a reconnect reloads everything. The old state stays visible until then.
+            if (answer.created && created === 0 && live.isComplete) {
+                live.isComplete = false
+                clear()
             }
+            take(answer.events ?? [])
             if (answer.created && ++created === ranges.length) {
                 live.isConnected = true
                 live.error = undefined
                 retry = RETRY_MIN
-                if (!isResumed) readAll(ranges, own)
+                readAll(ranges, own)
             }
             changed()
         }
