@@ -31,6 +31,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::http::{Answer, MountedHandler, RequestBody};
 use crate::base::ack_timeout::AckTimeout;
+use crate::core::overload::Reservation;
 use crate::rpc::metadata::parse_timeout;
 use error::CallError;
 
@@ -59,6 +60,7 @@ pub struct Gateway {
 struct Responses {
     metadata: HeaderMap,
     ack_timeout: Option<AckTimeout>,
+    reservation: Option<Reservation>,
     first: Option<Bytes>,
     rest: Streaming<Bytes>,
     permit: Option<OwnedSemaphorePermit>,
@@ -166,6 +168,7 @@ impl Gateway {
         Ok(Responses {
             metadata: head.headers,
             ack_timeout: head.extensions.remove(),
+            reservation: head.extensions.remove(),
             first: rest.message().await?,
             rest,
             permit,
@@ -178,6 +181,7 @@ impl Responses {
     fn into_unary(self) -> Answer {
         let Self {
             metadata,
+            reservation,
             first,
             mut rest,
             permit,
@@ -193,6 +197,9 @@ impl Responses {
         });
         let mut answer = answer(metadata, body);
         answer.headers_mut().insert(CONTENT_LENGTH, length.into());
+        if let Some(reservation) = reservation {
+            answer.extensions_mut().insert(reservation);
+        }
         answer
     }
 
