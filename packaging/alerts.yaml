@@ -48,7 +48,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "NOSPACE alarm raised by member {{ $labels.server_id }}"
-          description: "The cluster refuses writes that add data. Free space or raise quota-backend-bytes, then run `batonctl alarm disarm`."
+          description: "The cluster refuses puts and pushes, and locks use a bounded reserve. Free space or raise quota-backend-bytes; the alarm then clears itself."
 
       # The quota gauge is 0 when the quota is disabled.
       - alert: BatonNearlyFull
@@ -57,7 +57,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota"
-          description: "At the quota, writes are refused. Delete keys, compact, or raise quota-backend-bytes."
+          description: "At the quota, puts and pushes are refused. Delete keys, compact, or raise quota-backend-bytes."
+
+      - alert: BatonHistoryFillsMemory
+        expr: baton_history_memory_bytes{job="baton"} > (baton_history_memory_limit_bytes{job="baton"} > 0)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The history on {{ $labels.instance }} uses more than a quarter of the memory limit"
+          description: "Set auto-compaction-retention, run `batonctl compaction`, or raise the memory limit."
 
       - alert: BatonCertificateEnds
         expr: baton_certificate_days_left{job="baton"} < 14

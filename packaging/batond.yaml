@@ -25,11 +25,11 @@ initial-cluster: default=http://127.0.0.1:2380
 initial-cluster-token: baton
 initial-cluster-state: new
 
-# How long to retain key history. Without automatic compaction, history grows until the quota is reached.
+# How long to retain key history. Less is retained if the quota or memory runs out. 0 keeps all history.
 auto-compaction-mode: periodic
 auto-compaction-retention: 24h
 
-# Storage quota in bytes. Exceeding it raises the NOSPACE alarm and rejects writes.
+# Storage quota in bytes. Exceeding it raises the NOSPACE alarm and rejects puts and pushes.
 quota-backend-bytes: 2147483648
 
 # debug, info, warn or error.

@@ -108,7 +108,9 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            requests: { cpu: 250m, memory: 256Mi }
+            # History is compacted before it uses a quarter of the memory limit.
+            requests: { cpu: 250m, memory: 1Gi }
+            limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

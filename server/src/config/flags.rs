@@ -98,6 +98,13 @@ pub(super) const OWN: &[Flag] = &[
         "Maximum number of threads that serve client requests. 0 means one per CPU core.",
     ),
     flag(
+        "memory-limit-bytes",
+        "0",
+        Kind::Bytes,
+        Honored,
+        "Memory by which history and buffers are sized. 0 means the cgroup's limit, or else the physical memory.",
+    ),
+    flag(
         "value-cache-bytes",
         "33554432",
         Kind::Bytes,

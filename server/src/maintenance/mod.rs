@@ -1,9 +1,10 @@
-//! Background jobs: compaction and divergence detection.
+//! Background jobs: compaction, clearing the `NOSPACE` alarm, and divergence detection.
 
 pub(crate) mod compaction;
 pub(crate) mod corruption_check;
+mod nospace;
 
-use crate::config::{AutoCompaction, DataChecks};
+use crate::config::{Compaction, DataChecks};
 use crate::core::Core;
 use crate::core::admission::Admission;
 use crate::storage::compactor::Compactor;
@@ -13,11 +14,12 @@ pub async fn run(
     core: &Core,
     compactor: &Compactor,
     admission: &Admission,
-    auto_compaction: AutoCompaction,
+    retention: Compaction,
     data_checks: DataChecks,
 ) {
     tokio::join!(
-        compaction::run(core, compactor, admission, auto_compaction),
+        compaction::run(core, compactor, admission, retention),
+        nospace::run(core),
         corruption_check::run(data_checks, core.clone()),
     );
 }

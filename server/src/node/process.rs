@@ -27,6 +27,7 @@ use crate::api::transport::{
 use crate::api::ui;
 use crate::api::v2::{self, V2};
 use crate::base::core_thread::pausable;
+use crate::base::memory;
 use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
 use crate::core::Core;
 use crate::maintenance::corruption_check::kv_hash;
@@ -130,6 +131,7 @@ fn serve(config: &Config) -> ExitCode {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    memory::init(config.memory_limit_bytes);
     log_config(config);
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -216,6 +218,7 @@ fn log_config(config: &Config) {
         "quota-backend-bytes" = config.quota_backend_bytes,
         "rpc-threads" = config.rpc_threads,
         "value-cache-bytes" = config.values.long_bytes,
+        "memory-limit-bytes" = memory::limit_bytes(),
         "starting a member"
     );
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::{AutoCompaction, Config, DataChecks};
+use crate::config::{Compaction, Config, DataChecks};
 use crate::storage::compactor::Pace;
 
 /// Number of bytes by which a gRPC message may exceed the maximum request size.
@@ -27,8 +27,8 @@ pub struct Limits {
     pub watch_progress_interval: Duration,
     /// Rate at which compacted history is removed.
     pub compaction_pace: Pace,
-    /// The leader's auto-compaction policy.
-    pub auto_compaction: AutoCompaction,
+    /// History retention.
+    pub compaction: Compaction,
     /// Schedule of the corruption checks.
     pub data_checks: DataChecks,
 }
@@ -53,7 +53,7 @@ impl Limits {
                 batch: config.compaction.batch,
                 rest: config.compaction.pause,
             },
-            auto_compaction: config.compaction.auto,
+            compaction: config.compaction,
             data_checks: config.data_checks,
         }
     }

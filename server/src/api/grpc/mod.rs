@@ -117,7 +117,7 @@ impl Services {
                 core,
                 &rpc.compactor,
                 &rpc.admission,
-                rpc.limits.auto_compaction,
+                rpc.limits.compaction,
                 rpc.limits.data_checks
             ),
             health::follow(core.clone(), self.health.clone()),

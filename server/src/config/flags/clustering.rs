@@ -75,7 +75,7 @@ pub(in crate::config) const CLUSTERING: &[Flag] = &[
         "0",
         Text,
         Honored,
-        "History to retain: hours or a duration in periodic mode, a count in revision mode. 0 disables automatic compaction.",
+        "History to retain: hours or a duration in periodic mode, a count in revision mode. Less is retained if the quota or memory runs out. An explicit 0 keeps all history.",
     ),
     flag(
         "compaction-batch-limit",
