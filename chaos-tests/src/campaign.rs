@@ -18,8 +18,8 @@ use crate::workload::members::NO_STRICT_RECONFIG;
 /// Returns the runs of the quick campaign, each of which targets a different guarantee.
 pub fn quick(seed: u64) -> Vec<Plan> {
     use Workload::{
-        Append, Barrier, Election, Lease, Lock, Maintenance, Members, Queue, Recipes, Register,
-        Roles, Watch as Watching,
+        Append, Barrier, Election, Lease, Lock, Maintenance, Members, Queue, Quota, Recipes,
+        Register, Roles, Watch as Watching,
     };
     let runs = [
         Scenario {
@@ -45,7 +45,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
         Scenario {
             name: "leaders-are-cut-off",
             members: 3,
-            workloads: &[Register, Lock],
+            workloads: &[Register, Lock, Quota],
             faults: vec![
                 Fault::Isolate { target: Leader },
                 Fault::OneWay {
@@ -245,6 +245,44 @@ pub fn noisy(seed: u64, turn: u64, duration_ms: u64) -> Plan {
     })
 }
 
+/// Returns a run in which lock holders compete with bursts of requests. It has no faults, so that no expired lease is excused.
+fn overloaded(seed: u64, turn: u64) -> Plan {
+    let name = format!("overloaded {turn}");
+    let workloads = [Workload::Overload, Workload::Lock, Workload::Register];
+    with_gates(Plan {
+        seed: seed::stream_seed(seed, &name),
+        name,
+        members: 3,
+        server: Server::default(),
+        duration_ms: 30_000,
+        workloads: workloads.map(load).to_vec(),
+        faults: Vec::new(),
+        gates: vec![Gate::new("renewals/timely", 1)],
+    })
+}
+
+/// Returns a run in which large writes turn over a small storage quota beside lock holders, across leader changes.
+fn pressure(seed: u64, turn: u64) -> Plan {
+    const QUOTA_BYTES: u64 = 24 << 20;
+    let name = format!("pressure {turn}");
+    // About 3 MiB/s, so that the 3 s of history that are never compacted fit the quota.
+    let bulk = Load::new(Workload::Bulk, 1, 700);
+    let faults = [Fault::MoveLeader, Fault::Kill { target: Leader }];
+    with_gates(Plan {
+        seed: seed::stream_seed(seed, &name),
+        name,
+        members: 3,
+        server: Server {
+            flags: vec![format!("--quota-backend-bytes={QUOTA_BYTES}")],
+            ..Server::default()
+        },
+        duration_ms: 60_000,
+        workloads: vec![bulk, load(Workload::Lock), load(Workload::Register)],
+        faults: sequential(20_000, 15_000, faults.map(|fault| (2000, fault))),
+        gates: vec![Gate::new("priorities/reads behind automatic compaction", 1)],
+    })
+}
+
 /// The run of the quick campaign that uses TLS.
 const WITH_TLS: &str = "leaders-die";
 
@@ -316,12 +354,14 @@ pub const STORE_ROUNDS: u64 = 12;
 /// One in this many runs of a soak is long.
 const LONG_EVERY: u64 = 20;
 
-/// Returns run `number` of a soak: usually a random plan of one to three minutes, periodically a [`store`], [`noisy`] or
-/// [`long`] run.
+/// Returns run `number` of a soak: usually a random plan of one to three minutes, periodically a [`store`], [`noisy`],
+/// [`long`], overloaded or storage pressure run.
 pub fn soak(seed: u64, number: u64) -> Plan {
     match number % 10 {
         0 => return store(seed, number / 10, STORE_ROUNDS),
         6 => return noisy(seed, number / 10, 60_000),
+        2 if number % 20 == 2 => return pressure(seed, number / 20),
+        2 => return overloaded(seed, number / 20),
         _ => {}
     }
     let seed = seed::stream_seed(seed, &format!("soak {number}"));
@@ -497,6 +537,11 @@ pub fn with_gates(mut plan: Plan) -> Plan {
                 gate("store/large writes", 3);
                 gate("store/old values read", 1);
             }
+            Workload::Quota => {
+                gate("quotas/changes of usage", 10);
+                gate("quotas/refusals", 1);
+                gate("quotas/listings", 1);
+            }
             Workload::Neighbour => gate("renewals/leases that outlived a heavy request", 1),
             // A single member has no peer to compare hashes with.
             Workload::Maintenance if plan.members == 1 => gate("hashes/HashKV under load", 1),
@@ -537,6 +582,7 @@ pub const SOAK_COVERAGE: &[&str] = &[
     "faults/backup proved",
     "faults/stall_flusher proved",
     "lease/expired across a leader change",
+    "quotas/jobs removed from a full queue",
     "store/rewrites",
 ];
 
@@ -637,7 +683,7 @@ mod tests {
             .iter()
             .flat_map(|plan| plan.workloads.iter().map(|load| load.workload))
             .collect();
-        assert_eq!(loads.len(), 14);
+        assert_eq!(loads.len(), 15);
         assert!(!loads.contains(&Workload::Overload));
     }
 

@@ -7,6 +7,7 @@ mod dial;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v3electionpb::election_client::ElectionClient;
 use baton_proto::v3lockpb::lock_client::LockClient;
 use pb::auth_client::AuthClient;
@@ -17,13 +18,16 @@ use pb::maintenance_client::MaintenanceClient;
 use pb::watch_client::WatchClient;
 use tonic::{Code, Status};
 
-pub use self::dial::{Connection, Dial, ROOT, Stream, Tokens, Users, password_of, tcp};
+pub use self::dial::{Connection, Dial, ROOT, SHED, Stream, Tokens, Users, password_of, tcp};
 use crate::history::{
     Answer, CallerId, Error, Member, Operation, Outcome, Record, Recorder, Request,
 };
 
 /// Error message of a call that timed out.
 pub const NO_ANSWER: &str = "no answer in time";
+
+/// Start of the error message of a write that would exceed a quota.
+pub const QUOTA_EXCEEDED: &str = "baton: quota exceeded";
 
 /// A logical process that makes one call at a time to one member.
 #[derive(Debug)]
@@ -207,7 +211,8 @@ impl From<&Status> for Error {
 /// Returns whether an error proves that the request had no effect and never will. All other errors are indeterminate.
 pub fn is_definite_failure(status: &Status) -> bool {
     // The codes of these errors are ambiguous.
-    const REFUSED: [&str; 2] = [
+    const REFUSED: [&str; 3] = [
+        SHED,
         "etcdserver: unhealthy cluster",
         "etcdserver: re-configuration failed due to not enough started members",
     ];
@@ -224,9 +229,13 @@ pub fn is_definite_failure(status: &Status) -> bool {
         | Code::Unauthenticated
         | Code::Unimplemented => true,
         // A connection that is closed for excessive traffic also fails calls with this code, whether or not they took effect.
-        Code::ResourceExhausted => ["etcdserver: ", "grpc: received message larger than max"]
-            .iter()
-            .any(|known| status.message().starts_with(known)),
+        Code::ResourceExhausted => [
+            "etcdserver: ",
+            QUOTA_EXCEEDED,
+            "grpc: received message larger than max",
+        ]
+        .iter()
+        .any(|known| status.message().starts_with(known)),
         Code::Unavailable => refused_before_it_was_sent(status),
         _ => false,
     }
@@ -297,6 +306,12 @@ async fn answer(channel: Connection, request: Request) -> Result<Answer, Status>
         Request::RoleRevokePermission(r) => {
             unary!(AuthClient.role_revoke_permission(r) as RoleRevokePermission)
         }
+        Request::SetQuota(r) => unary!(BatonClient.set_quota(r) as SetQuota),
+        Request::ListQuotas(r) => unary!(BatonClient.list_quotas(r) as ListQuotas),
+        Request::PushJob(r) => unary!(BatonClient.push_job(r) as PushJob),
+        Request::TakeJobs(r) => unary!(BatonClient.take_jobs(r) as TakeJobs),
+        Request::AcknowledgeJob(r) => unary!(BatonClient.acknowledge_job(r) as AcknowledgeJob),
+        Request::FailJob(r) => unary!(BatonClient.fail_job(r) as FailJob),
     }
 }
 

@@ -95,6 +95,9 @@ pub fn plan(seed: u64, spec: &PlanSpec) -> Plan {
     };
     draw_users(&mut plan, spec.workloads.is_empty());
     draw_members(&mut plan, spec.workloads.is_empty());
+    if spec.workloads.is_empty() {
+        draw_quotas(&mut plan);
+    }
     if plan.has(Workload::Bulk) {
         // It would fill a loop-mounted disk.
         plan.server.disk = spec.disk.unwrap_or(DiskKind::Directory);
@@ -116,6 +119,15 @@ pub fn draw_members(plan: &mut Plan, may_add: bool) {
         plan.server
             .flags
             .extend(rng.random::<bool>().then(|| NO_STRICT_RECONFIG.to_owned()));
+    }
+}
+
+/// Adds the quota workload to one run in six.
+pub fn draw_quotas(plan: &mut Plan) {
+    let mut rng = seed::stream(plan.seed, "quotas");
+    if rng.random_range(0..6) == 0 {
+        let clients = rng.random_range(2..6);
+        plan.workloads.push(Load::new(Workload::Quota, clients, 20));
     }
 }
 
@@ -270,7 +282,7 @@ mod tests {
             workloads.extend(plan.workloads.iter().map(|load| load.workload));
         }
         assert_eq!(faults.len(), REAL.len());
-        assert_eq!(workloads.len(), 13);
+        assert_eq!(workloads.len(), 14);
     }
 
     #[test]

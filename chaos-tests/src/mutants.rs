@@ -40,7 +40,7 @@ pub enum Mode {
 }
 
 use Workload::{
-    Election, Lease, Lock, Maintenance, Members, Neighbour, Recipes, Register, Roles, Watch,
+    Election, Lease, Lock, Maintenance, Members, Neighbour, Quota, Recipes, Register, Roles, Watch,
 };
 
 const LEADER: Target = Target::Leader;
@@ -193,6 +193,8 @@ trials! {
     "session-unrenewed": Simulation, 1 members, [Recipes], caught by ["sharing"] in 20 runs;
     "group-free": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs starting with 1;
     "lost-unsaid": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs;
+    "quota-ignored": Simulation, 1 members, [Quota], caught by ["quotas"] in 2 runs;
+    "quota-leaks": Simulation, 1 members, [Quota], caught by ["quotas"] in 2 runs;
     "members-overtaken": Simulation, 5 members, [Members], caught by ["members"] in 4 runs starting with 1;
     "removed-votes": Simulation, 3 members, [Members], caught by ["members"] in 4 runs;
     "joiner-founds": Simulation, 3 members, [Members], caught by ["simulation", "revisions", "real time"] in 4 runs;
@@ -206,8 +208,11 @@ impl Trial {
     pub fn plan(&self, seed: u64, run: u64) -> Plan {
         let faults = (self.faults)();
         let end_ms = faults.iter().map(|p| p.at_ms + p.hold_ms + GAP_MS).max();
-        let load =
-            |workload: &Workload| Load::new(*workload, if *workload == Members { 2 } else { 6 }, 5);
+        let load = |workload: &Workload| match workload {
+            Members => Load::new(Members, 2, 5),
+            Quota => Load::new(Quota, 2, 20),
+            _ => Load::new(*workload, 6, 5),
+        };
         let changes_members = self.workloads.contains(&Members);
         let hurry = changes_members.then(|| NO_STRICT_RECONFIG.to_owned());
         let plan = Plan {

@@ -38,6 +38,12 @@ impl Plan {
         self.workloads.iter().any(|load| load.workload == workload)
     }
 
+    /// Returns whether the plan lowers the storage quota, so that members may compact under pressure.
+    pub fn has_small_quota(&self) -> bool {
+        let mut flags = self.server.flags.iter();
+        flags.any(|flag| flag.contains("quota-backend-bytes"))
+    }
+
     /// Returns the same plan with its duration and fault schedule stretched by `factor`.
     #[must_use]
     pub fn stretched(&self, factor: u64) -> Self {
@@ -153,6 +159,8 @@ pub enum Workload {
     Bulk,
     /// Requests that take seconds to apply, beside holders that renew their leases on time.
     Neighbour,
+    /// Tenants that keep running into quotas on key prefixes and on a queue.
+    Quota,
 }
 
 /// A scheduled fault.

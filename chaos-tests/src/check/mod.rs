@@ -28,8 +28,10 @@ pub mod members;
 pub mod old_revisions;
 mod order_search;
 pub mod overload;
+pub mod priorities;
 pub mod processes;
 pub mod queue;
+pub mod quotas;
 pub mod real_time;
 pub mod recipes;
 pub mod renewals;
@@ -123,6 +125,10 @@ const OTHERS: &[(&str, Judge)] = &[
     (overload::CHECKER, |history, plan| {
         overload::judge(history, election_timeout(plan))
     }),
+    (priorities::CHECKER, |history, plan| {
+        priorities::judge(history, plan.has_small_quota())
+    }),
+    (quotas::CHECKER, |history, _| quotas::judge(history)),
     (roles::CHECKER, |history, _| roles::judge(history)),
     (members::CHECKER, |history, _| members::judge(history)),
     (leaders::CHECKER, |history, _| leaders::judge(history)),
@@ -142,7 +148,7 @@ fn election_timeout(plan: &Plan) -> Duration {
 
 fn compacts_itself(plan: &Plan) -> bool {
     let mut flags = plan.server.flags.iter();
-    flags.any(|flag| flag.contains("auto-compaction"))
+    plan.has_small_quota() || flags.any(|flag| flag.contains("auto-compaction"))
 }
 
 /// Runs the key-value checkers: two that rely on revisions, and two that ignore them.

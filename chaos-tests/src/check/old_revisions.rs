@@ -13,7 +13,7 @@ use crate::verdict::{Judgement, Violation};
 pub const CHECKER: &str = "old revisions";
 
 /// Error text for a compacted revision.
-const COMPACTED: &str = "required revision has been compacted";
+pub(super) const COMPACTED: &str = "required revision has been compacted";
 
 /// Error text for a future revision.
 const FUTURE: &str = "required revision is a future revision";

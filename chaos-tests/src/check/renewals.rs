@@ -2,8 +2,8 @@
 //!
 //! The `lease` checker counts only acknowledged renewals, so a server that leaves renewals unanswered passes it. Here a renewal
 //! counts as soon as it is sent at least [`MARGIN`] before the deadline. An expiry is excused if anything but the server may
-//! have delayed the renewals: a fault, a leader or membership change, deliberate overload, a rejected login, or a stall of the
-//! harness, which indicates an overloaded machine.
+//! have delayed the renewals: a fault, a leader or membership change, a rejected login, or a stall of the harness, which
+//! indicates an overloaded machine. Overload by other clients is no excuse.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::client::NO_ANSWER;
 use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, nanos};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::members::MEMBERS;
-use crate::workload::{neighbour, overload};
+use crate::workload::neighbour;
 
 /// The checker's name.
 pub const CHECKER: &str = "renewals";
@@ -105,7 +105,7 @@ fn is_disturbed(history: &History, from: Nanos, to: Nanos) -> bool {
             (&op.request, &op.outcome),
             (Request::LeaseKeepAlive(_), Outcome::Failed(_))
         );
-        let disturbs = is_rejected || [MEMBERS, overload::WORKLOAD].contains(&&*op.workload);
+        let disturbs = is_rejected || op.workload == MEMBERS;
         disturbs && op.called <= to && from <= op.returned + RECOVERY
     })
 }

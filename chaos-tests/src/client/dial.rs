@@ -22,6 +22,9 @@ use tower::{Service, service_fn};
 
 use crate::history::Member;
 
+/// Error message of a request that an overloaded member refused.
+pub const SHED: &str = "etcdserver: too many requests";
+
 /// The root user and role.
 pub const ROOT: &str = "root";
 
@@ -215,6 +218,10 @@ impl Login {
                 Ok(Some(token))
             }
             Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
+            // Otherwise the history would show that the call itself was shed.
+            Err(status) if status.message() == SHED => {
+                Err(Status::unauthenticated("the login was shed"))
+            }
             Err(status) => Err(status),
         }
     }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::v1;
 use baton_proto::v3electionpb as election;
 use baton_proto::v3lockpb as lock;
 use parking_lot::Mutex;
@@ -114,7 +115,9 @@ impl Error {
 }
 
 macro_rules! calls {
-    ($($(#[$doc:meta])* $name:ident($request:ty, $answer:ty),)*) => {
+    (@header $answer:ident) => { $answer.header.unwrap_or_default() };
+    (@header $answer:ident headerless) => {{ let _ = $answer; pb::ResponseHeader::default() }};
+    ($($(#[$doc:meta])* $name:ident($request:ty, $answer:ty) $($headerless:ident)?,)*) => {
         /// A request to a member.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
@@ -135,7 +138,7 @@ macro_rules! calls {
         impl Answer {
             /// Returns the response header, which is all zero if the server sent none.
             pub fn header(&self) -> pb::ResponseHeader {
-                match self { $(Self::$name(answer) => answer.header.unwrap_or_default(),)* }
+                match self { $(Self::$name(answer) => calls!(@header answer $($headerless)?),)* }
             }
         }
 
@@ -218,6 +221,18 @@ calls! {
     RoleGrantPermission(pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse),
     /// Revoke a permission from a role.
     RoleRevokePermission(pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse),
+    /// Set a quota.
+    SetQuota(v1::SetQuotaRequest, v1::SetQuotaResponse) headerless,
+    /// List quotas with their usage.
+    ListQuotas(v1::ListQuotasRequest, v1::ListQuotasResponse) headerless,
+    /// Push a job.
+    PushJob(v1::PushJobRequest, v1::PushJobResponse) headerless,
+    /// Claim jobs.
+    TakeJobs(v1::TakeJobsRequest, v1::TakeJobsResponse) headerless,
+    /// Acknowledge a job.
+    AcknowledgeJob(v1::AcknowledgeJobRequest, v1::AcknowledgeJobResponse) headerless,
+    /// Fail a job.
+    FailJob(v1::FailJobRequest, v1::FailJobResponse) headerless,
 }
 
 /// Returns the operations of the branch that a transaction executed, each with its response.

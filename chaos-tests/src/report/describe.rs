@@ -288,6 +288,12 @@ pub fn request(request: &Request) -> String {
             let keys = keys(&r.key, &r.range_end);
             format!("revoke the permission of role {} on {keys}", r.role)
         }
+        Request::SetQuota(r) => format!("set a quota on {}{}", r.prefix, r.queue),
+        Request::ListQuotas(_) => "list quotas".into(),
+        Request::PushJob(r) => format!("push a job to {}", r.queue),
+        Request::TakeJobs(r) => format!("claim a job of {}", r.queue),
+        Request::AcknowledgeJob(r) => format!("acknowledge job {} of {}", r.id, r.queue),
+        Request::FailJob(r) => format!("fail job {} of {}", r.id, r.queue),
     }
 }
 
@@ -341,7 +347,22 @@ fn answer(answer: &Answer) -> String {
         Answer::MemberRemove(a) => format!("done; members: {}", ids(&a.members)),
         Answer::MemberUpdate(a) => format!("done; members: {}", ids(&a.members)),
         Answer::MemberPromote(a) => format!("done; members: {}", ids(&a.members)),
+        Answer::ListQuotas(a) => {
+            let usages = a.quotas.iter().map(|quota| {
+                let (keys, bytes) = (quota.used_keys, quota.used_bytes);
+                format!(
+                    "{}{}: {keys} keys, {bytes} bytes",
+                    quota.prefix, quota.queue
+                )
+            });
+            usages.collect::<Vec<_>>().join("; ")
+        }
+        Answer::PushJob(a) => format!("job {}", a.id),
+        Answer::TakeJobs(a) => plural(a.jobs.len(), "job"),
         Answer::Compact(_)
+        | Answer::SetQuota(_)
+        | Answer::AcknowledgeJob(_)
+        | Answer::FailJob(_)
         | Answer::LeaseRevoke(_)
         | Answer::Unlock(_)
         | Answer::Proclaim(_)

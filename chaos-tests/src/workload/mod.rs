@@ -22,6 +22,7 @@ pub mod neighbour;
 pub mod overload;
 pub mod pulse;
 pub mod queue;
+pub mod quota;
 pub mod recipes;
 pub mod register;
 pub mod resource;
@@ -90,6 +91,7 @@ async fn make(load: Load, mut context: Context) {
         Workload::RecipesMisused => recipes::run(context, clients, true).await,
         Workload::Bulk => bulk::run(context, clients).await,
         Workload::Neighbour => neighbour::run(context, clients).await,
+        Workload::Quota => quota::run(context, clients).await,
     }
 }
 
