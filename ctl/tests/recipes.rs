@@ -4,6 +4,8 @@
 
 #[path = "recipes/discovery.rs"]
 mod discovery;
+#[path = "recipes/nested.rs"]
+mod nested;
 mod support;
 
 use std::collections::BTreeSet;

@@ -3,16 +3,16 @@
 
 mod acquire;
 pub mod blockers;
+pub mod nesting;
 mod run;
 
 use std::ffi::OsString;
 use std::time::Duration;
 
 use baton_client::Refusal;
-use baton_recipes::{
-    Error, Grant, Leadership, MultiGuard, MutexGuard, Permit, ReadGuard, Semaphore, Session,
-};
+use baton_recipes::{Error, Grant, Leadership, MultiGuard, MutexGuard, Permit, ReadGuard, Session};
 
+use self::nesting::Wanted;
 use super::session::{self, Options};
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
@@ -100,8 +100,8 @@ pub struct Holding<'a> {
     pub name: &'a str,
     pub words: Wording,
     pub session: Session,
-    /// Set when waiting for permits instead of a lock.
-    pub semaphore: Option<Semaphore>,
+    /// Initially the exclusive lock `name`.
+    pub wanted: Wanted,
     /// Whether to release on request (`--yield`).
     pub yields: bool,
     pub reporter: Reporter,
@@ -175,7 +175,7 @@ impl<'a> Holding<'a> {
             name,
             words,
             session,
-            semaphore: None,
+            wanted: Wanted::Exclusive(vec![name.to_owned()]),
             yields: false,
             reporter: Reporter {
                 quiet: options.quiet,
@@ -186,9 +186,9 @@ impl<'a> Holding<'a> {
     }
 
     async fn release(self, held: Held) {
-        let manual_release = match self.semaphore {
-            Some(_) => format!("lease revoke {}", self.session.id()),
-            None => format!(
+        let manual_release = match self.wanted {
+            Wanted::Permits(..) => format!("lease revoke {}", self.session.id()),
+            _ => format!(
                 "lock release {} --token={}",
                 word(self.name),
                 held.grant().token()

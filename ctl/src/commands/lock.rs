@@ -15,6 +15,7 @@ use clap::{Args, Subcommand};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::hold::blockers::describe_waiter;
+use super::hold::nesting::Wanted;
 use super::hold::{Holding, Wording};
 use super::session::Options;
 use super::stray::{self, name_of};
@@ -54,10 +55,11 @@ Environment of the command:
   BATON_LOCK_NAME                 Name of the lock
   BATON_LOCK_KEY                  Key of this holder
   BATON_OTHER_LOCK_KEYS           Keys of the --and locks, one per line
+  BATON_ANCESTORS                 Lets a nested batonctl detect that it would deadlock
   ETCD_LOCK_KEY, ETCD_LOCK_REV    As set by etcdctl
 
 Exit codes, besides the command's own:
-  75    The lock was not acquired (--try, --timeout, or connection lost while waiting)
+  75    The lock was not acquired (--try, --timeout, deadlock, or connection lost while waiting)
   76    The lock was lost and the command was stopped
   127   The command was not found
 
@@ -223,6 +225,7 @@ impl Run {
         holding.yields = self.yields;
         let only_try = self.only_try || self.options.never_waits();
         let held = if self.read {
+            holding.wanted = Wanted::Shared(name.to_owned());
             let lock = holding.session.rw_lock(name);
             match only_try {
                 true => holding.finish_try(lock.try_read().await).await?,
@@ -236,6 +239,7 @@ impl Run {
             }
         } else {
             let names = self.and.iter().map(String::as_str).chain([name]);
+            holding.wanted = Wanted::Exclusive(names.clone().map(str::to_owned).collect());
             let all = holding.session.multi_lock(names);
             match only_try {
                 true => holding.finish_try(all.try_lock().await).await?,

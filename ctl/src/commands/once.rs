@@ -6,13 +6,16 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use baton_recipes::{Grant, RunOnce, Session};
+use baton_recipes_core::run_once;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use tokio::io::{AsyncReadExt, copy, sink};
 use tokio::net::unix::pipe;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::hold::nesting::{self, Wanted};
 use super::session::{Options, close, with_session};
 use super::text;
 use crate::context::Context;
@@ -120,6 +123,13 @@ async fn status(context: &Context, name: &str) -> Result<()> {
     output::print(format!("{name} {is} done\n"))
 }
 
+/// The start of the command, which ends the wait.
+#[derive(Default)]
+struct Start {
+    has_started: Cell<bool>,
+    notify: Notify,
+}
+
 impl Run {
     async fn run(self, context: &Context) -> Result<()> {
         // The name may follow `--`, which allows names that are also subcommands.
@@ -138,7 +148,7 @@ impl Run {
         let name = text(name)?;
         let mut terminations = Signals::new(true)?;
         let until = self.options.timeout.map(|limit| Instant::now() + limit);
-        let has_started = Cell::new(false);
+        let start = Start::default();
         let done = loop {
             let session = tokio::select! {
                 session = self.options.open(context, command) => session?,
@@ -146,22 +156,33 @@ impl Run {
             };
             let done = match session.run_once(name) {
                 Ok(once) => {
-                    let waiting = self.wait(
-                        &session,
-                        &once,
-                        command,
-                        &mut terminations,
-                        until,
-                        &has_started,
-                    );
-                    waiting.await
+                    let waiting =
+                        self.wait(&session, &once, command, &mut terminations, until, &start);
+                    let wait = nesting::Wait {
+                        context,
+                        session: session.id(),
+                        wanted: Wanted::Exclusive(vec![run_once::lock(name)]),
+                        what: format!("the run-once lock {name:?}"),
+                    };
+                    let deadlock = async {
+                        tokio::select! {
+                            biased;
+                            () = start.notify.notified() => None,
+                            failure = wait.deadlock() => Some(failure),
+                        }
+                    };
+                    tokio::select! {
+                        biased;
+                        done = waiting => done,
+                        Some(failure) = deadlock => Err(failure),
+                    }
                 }
                 Err(error) => Err(error.into()),
             };
             close(context, session).await;
             // If the session was lost before the command started, keep waiting with a new session.
             match done {
-                Err(failure) if failure.code == LOST && !has_started.get() => {}
+                Err(failure) if failure.code == LOST && !start.has_started.get() => {}
                 done => break done,
             }
         };
@@ -180,8 +201,9 @@ impl Run {
         command: &[OsString],
         terminations: &mut Signals,
         until: Option<Instant>,
-        has_started: &Cell<bool>,
+        start: &Start,
     ) -> Result<Bytes> {
+        let has_started = &start.has_started;
         let reporter = Reporter {
             quiet: self.options.quiet,
         };
@@ -189,6 +211,7 @@ impl Run {
         let mut signals = Signals::new(true)?;
         let work = async |grant| {
             has_started.set(true);
+            start.notify.notify_one();
             self.work(session, once.name(), command, grant, &mut signals)
                 .await
         };
@@ -255,6 +278,7 @@ impl Run {
             environment: vec![
                 ("BATON_LOCK_KEY", grant.fence().key.clone()),
                 ("BATON_FENCING_TOKEN", grant.token().to_string()),
+                nesting::variable(&grant),
             ],
             grace: self.options.grace_period(session.remaining())?,
             time_limit: None,

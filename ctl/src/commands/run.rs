@@ -7,6 +7,7 @@ use std::time::Duration;
 use baton_recipes::{CronRun, Missed, Schedule, Session};
 use clap::{Args, ValueEnum};
 
+use super::hold::nesting::{self, Wanted};
 use super::session::Options;
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -155,8 +156,15 @@ impl Run {
             .cron(self.name(), schedule.clone())
             .missed(self.missed.into());
         let ended = loop {
+            let wait = nesting::Wait {
+                context,
+                session: session.id(),
+                wanted: Wanted::Exclusive(vec![self.name()]),
+                what: format!("the lock of the cron job {:?}", self.name()),
+            };
             let run = tokio::select! {
                 run = cron.next() => run,
+                failure = wait.deadlock() => break failure,
                 signal = signals.end() => break Failure::silent(exit_code_for(signal)),
             };
             let run = match run {
@@ -195,6 +203,7 @@ impl Run {
                 ("BATON_CRON_TIME", time.clone()),
                 ("BATON_LOCK_KEY", run.fence().key.clone()),
                 ("BATON_FENCING_TOKEN", run.token().to_string()),
+                nesting::variable(&run),
             ],
             grace: self.options.grace_period(session.remaining())?,
             time_limit: None,

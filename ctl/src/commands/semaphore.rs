@@ -5,12 +5,14 @@ use std::ffi::OsString;
 use baton_recipes::Session;
 use clap::{Args, Subcommand};
 
+use super::hold::blockers::DIAGNOSTICS_TIMEOUT;
+use super::hold::nesting::Wanted;
 use super::hold::{Held, Holding, Wording};
 use super::session::{Options, TEMPORARY_TTL};
 use super::text;
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::{self, Column, json_line, table_or_columns};
+use crate::output::{self, Column, json_line, queue_stderr, table_or_columns, word};
 use crate::signals::Signals;
 use crate::supervisor::HoldKind;
 
@@ -25,8 +27,8 @@ code. Permits are granted in FIFO order, so small requests cannot starve a large
 signals and lease loss are handled as in `batonctl lock`: the command is stopped before its permits
 can be granted to another client.
 
-The first client to use a semaphore sets its limit, and --limit is ignored from then on. Use
-`batonctl semaphore limit` to change the limit.
+The first client to use a semaphore sets its limit, and a different --limit only prints a warning.
+Use `batonctl semaphore limit` to change the limit.
 
 Environment of the command:
   BATON_SEMAPHORE_SLOTS   One slot number per permit, below the limit and unique among holders
@@ -54,9 +56,9 @@ struct Run {
     /// Command to run while the permits are held
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Total number of permits, used only if the semaphore has no limit yet
-    #[arg(long, default_value_t = 1)]
-    limit: u32,
+    /// Total number of permits, used only if the semaphore has no limit yet [default: 1]
+    #[arg(long)]
+    limit: Option<u32>,
     /// Number of permits to acquire
     #[arg(long, default_value_t = 1)]
     permits: u32,
@@ -118,6 +120,25 @@ async fn set_limit(semaphore: &baton_recipes::Semaphore, limit: u32) -> Result<(
     ))
 }
 
+/// Warns, even with `--quiet`, if `--limit` was given and has no effect. Returns whether it warned.
+async fn warn_if_limit_differs(semaphore: &baton_recipes::Semaphore, given: Option<u32>) -> bool {
+    let Some(given) = given else {
+        return false;
+    };
+    match tokio::time::timeout(DIAGNOSTICS_TIMEOUT, semaphore.limit()).await {
+        Ok(Ok(stored)) if stored != given => {
+            let name = semaphore.name();
+            queue_stderr(format_args!(
+                "batonctl: --limit={given} is ignored: the semaphore {name:?} already has a limit of {stored}. To change it, \
+                 run: batonctl semaphore limit {} {given}",
+                word(name)
+            ));
+            true
+        }
+        _ => false,
+    }
+}
+
 impl Run {
     async fn run(self, context: &Context) -> Result<()> {
         let words: Vec<OsString> = self.arguments.into_iter().chain(self.command).collect();
@@ -130,14 +151,19 @@ impl Run {
         let mut signals = Signals::new(!command.is_empty())?;
         let mut holding =
             Holding::open(context, &self.options, name, WORDING, command, &mut signals).await?;
-        let semaphore = holding.session.semaphore(name, self.limit)?;
-        holding.semaphore = Some(semaphore.clone());
+        let semaphore = holding.session.semaphore(name, self.limit.unwrap_or(1))?;
+        holding.wanted = Wanted::Permits(semaphore.clone(), self.permits);
+        let has_warned = warn_if_limit_differs(&semaphore, self.limit).await;
         let held = if self.only_try || self.options.never_waits() {
             let tried = semaphore.try_acquire_many(self.permits).await;
             holding.finish_try(tried).await?
         } else {
             holding.wait(semaphore.acquire_many(self.permits)).await?
         };
+        if !has_warned {
+            // Another client may have stored its limit first.
+            warn_if_limit_differs(&semaphore, self.limit).await;
+        }
         let slots = match &held {
             Held::Permit(permit) => permit.slots().await?.iter().map(u32::to_string).collect(),
             _ => Vec::new(),

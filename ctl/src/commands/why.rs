@@ -96,16 +96,8 @@ impl Why {
             let how = if one.read { " to read" } else { "" };
             line(format!("{who} holds \"{name}\"{how}, for {time} at least"));
         }
-        let waits = |wait: &pb::Wait| {
-            let what = match &wait.name[..] {
-                "" => "something else".to_owned(),
-                name => format!("\"{}\"", on_one_line(name)),
-            };
-            let (who, before) = (names.who(wait.session), names.who(wait.behind));
-            format!("{who} waits for {what}, where {before} is before it")
-        };
         for wait in &response.waits {
-            line(waits(wait));
+            line(names.describe(wait));
         }
         if response.incomplete {
             line(
@@ -120,7 +112,7 @@ impl Why {
             );
         }
         for wait in &response.deadlock {
-            line(format!("  {}", waits(wait)));
+            line(format!("  {}", names.describe(wait)));
         }
         text
     }
@@ -158,6 +150,16 @@ impl Why {
     }
 }
 
+/// Describes a cycle with one indented line per wait, each after a line break.
+pub async fn describe_cycle(context: &Context, cycle: &[pb::Wait]) -> String {
+    let mut names = SessionNames::default();
+    for wait in cycle {
+        names.load(context, wait.session, &wait.value).await;
+    }
+    let lines = cycle.iter().map(|wait| names.describe(wait));
+    lines.fold(String::new(), |text, line| text + "\n  " + &line)
+}
+
 fn hex(session: i64) -> String {
     SessionId::from_lease(session).to_string()
 }
@@ -181,6 +183,16 @@ impl SessionNames {
         let label = label.filter(|label| !label.is_empty());
         self.0
             .insert(session, label.unwrap_or_else(|| value.to_owned()));
+    }
+
+    fn describe(&self, wait: &pb::Wait) -> String {
+        let (who, before) = (self.who(wait.session), self.who(wait.behind));
+        let what = match &wait.name[..] {
+            keys::NESTED_COMMAND => return format!("{who} waits for its nested command {before}"),
+            "" => "something else".to_owned(),
+            name => format!("\"{}\"", on_one_line(name)),
+        };
+        format!("{who} waits for {what}, where {before} is before it")
     }
 
     fn name(&self, session: i64) -> &str {

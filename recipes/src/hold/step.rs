@@ -2,11 +2,14 @@
 //!
 //! The rules are in [`baton_recipes_core::wait_queue`]. Nothing here sends a request.
 
+use std::collections::BTreeSet;
+
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Compare, Get, Watch};
 use baton_recipes_core::wait_queue::keys::{self, Range};
 use baton_recipes_core::wait_queue::semaphore::{self, Decision};
 use baton_recipes_core::wait_queue::{Position, Rule, lock, txn};
+use parking_lot::Mutex;
 
 use crate::{Error, Token};
 
@@ -72,7 +75,11 @@ pub(super) fn decide(
     };
     let (limit, older, predecessor) = (next().pop(), next(), next().pop());
     let limit = limit.map(|pair| limit_of(&pair).map(|limit| (limit, pair.mod_revision)));
+    let expected = request.limit;
     let decision = request.decide(limit.transpose()?, &older, predecessor);
+    if request.limit != expected {
+        warn_of_other_limit(&position.name(), expected, request.limit);
+    }
     position.rule = Rule::Permits(request);
     Ok(match decision {
         Decision::Hold => Step::Hold,
@@ -94,6 +101,25 @@ pub(super) fn permits_taken(results: &[Vec<KeyValue>]) -> u64 {
 pub(super) fn if_free(position: &Position) -> Option<Compare> {
     let compare = txn::if_empty(blocking_range(position)?);
     Some(Compare { compare })
+}
+
+/// Logs that a semaphore's stored limit is not the expected one. Every request finds this, so repeats are suppressed.
+fn warn_of_other_limit(directory: &str, expected: u32, stored: u32) {
+    const REMEMBERED_MAX: usize = 1024;
+    static LOGGED: Mutex<BTreeSet<(String, u32, u32)>> = Mutex::new(BTreeSet::new());
+    let name = directory
+        .strip_prefix(keys::SEMAPHORES)
+        .unwrap_or(directory);
+    let mut logged = LOGGED.lock();
+    if logged.len() == REMEMBERED_MAX {
+        logged.clear();
+    }
+    if logged.insert((name.to_owned(), expected, stored)) {
+        drop(logged);
+        tracing::warn!(
+            "semaphore {name:?} has a stored limit of {stored}, which applies instead of {expected}: change it with set_limit"
+        );
+    }
 }
 
 /// Parses a semaphore's stored limit.

@@ -340,6 +340,19 @@ async fn cancelling_a_reentrant_call_does_not_release_the_lock() {
 }
 
 #[tokio::test]
+async fn a_deadlock_through_nested_lock_names_is_rejected() {
+    let fixture = Fixture::of(1).await;
+    let client = &fixture.clients[0];
+    let (first, second) = (grant(client, 600).await, grant(client, 600).await);
+    acquire(client, "q", first).await;
+    acquire(client, "p/inner", second).await;
+    let _waits = lock(client, "p", first);
+    until_queue_is(client, "p", &[second, first]).await;
+    let (_, text) = code_and_message(lock(client, "q", second).response().await);
+    assert!(text.contains("would wait for itself"), "{text}");
+}
+
+#[tokio::test]
 async fn the_call_that_closes_a_deadlock_is_rejected_with_the_cycle() {
     let fixture = Fixture::of(3).await;
     let (one, other) = (&fixture.clients[0], &fixture.clients[1]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_recipes::{Acquire, Error, Hold, Position};
 use tokio::sync::oneshot;
 
-use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied};
+use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied, nesting};
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::go;
 use crate::output::word;
@@ -17,7 +17,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Each report reads the whole queue, so the interval grows by one step for each this many waiters ahead.
 const WAITERS_PER_INTERVAL: u64 = 50;
 
-impl Holding<'_> {
+impl<'a> Holding<'a> {
     /// Waits in the queue and reports progress.
     pub async fn wait<G>(&mut self, acquire: Acquire<G>) -> Result<Held>
     where
@@ -65,6 +65,9 @@ impl Holding<'_> {
         let mut acquiring = std::pin::pin!(acquiring);
         let mut is_enqueued = false;
         let mut interval = PROGRESS_INTERVAL;
+        // Outside the loop, because every lease renewal would restart it there.
+        let mut next_report = std::pin::pin!(tokio::time::sleep(interval));
+        let mut deadlock = Box::pin(self.nested_wait().deadlock());
         let mut reported = String::new();
         loop {
             tokio::select! {
@@ -105,6 +108,10 @@ impl Holding<'_> {
                         Err(failure)
                     }
                 },
+                failure = &mut deadlock => {
+                    self.close().await;
+                    return Err(failure);
+                }
                 Ok(()) = state.changed() => {
                     let state = *state.borrow_and_update();
                     report_renewals(self.reporter, state, &subject, &mut in_jeopardy);
@@ -112,11 +119,15 @@ impl Holding<'_> {
                 Ok(ahead) = &mut position, if !is_enqueued => {
                     is_enqueued = true;
                     interval *= u32::try_from(1 + ahead.0 / WAITERS_PER_INTERVAL).unwrap_or(u32::MAX);
+                    next_report.set(tokio::time::sleep(interval));
                     if ahead.0 > 0 {
                         self.report_blockers(&mut reported).await;
                     }
                 }
-                () = tokio::time::sleep(interval), if !reported.is_empty() => self.report_blockers(&mut reported).await,
+                () = &mut next_report, if is_enqueued => {
+                    self.report_blockers(&mut reported).await;
+                    next_report.set(tokio::time::sleep(interval));
+                }
                 signal = self.signals.end() => {
                     self.reporter.report(format_args!("gave up waiting for {} {:?}", self.words.what, self.name));
                     self.close().await;
@@ -137,6 +148,9 @@ impl Holding<'_> {
         let blockers = self.blockers().await.unwrap_or_default();
         self.close().await;
         tried?;
+        if let Some(failure) = self.nested_wait().blocked_by_ancestor().await {
+            return Err(failure);
+        }
         Err(Failure::new(
             NOT_OBTAINED,
             format!(
@@ -144,6 +158,15 @@ impl Holding<'_> {
                 self.words.what, self.name, blockers.text
             ),
         ))
+    }
+
+    fn nested_wait(&self) -> nesting::Wait<'a> {
+        nesting::Wait {
+            context: self.context,
+            session: self.session.id(),
+            wanted: self.wanted.clone(),
+            what: format!("{} {:?}", self.words.what, self.name),
+        }
     }
 
     fn report_acquired(&self, held: Held) -> Held {

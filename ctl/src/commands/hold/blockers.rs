@@ -5,11 +5,12 @@ use std::time::Duration;
 use baton_recipes::{LockInfo, Waiter};
 
 use super::Holding;
+use super::nesting::Wanted;
 use crate::commands::stray;
 use crate::output::on_one_line;
 
 /// Timeout for reads that only feed messages. The message is dropped if it elapses, so it must outlast a busy server.
-const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(3);
+pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A description of the holders and waiters ahead.
 #[derive(Debug, Default)]
@@ -30,7 +31,7 @@ impl Holding<'_> {
     }
 
     async fn read_blockers(&self) -> Option<Blockers> {
-        if let Some(semaphore) = &self.semaphore {
+        if let Wanted::Permits(semaphore, _) = &self.wanted {
             let queue = semaphore.inspect().await.ok()?;
             let taken: u32 = queue.holders.iter().map(|holder| holder.permits).sum();
             let holder = queue.holders.first()?;

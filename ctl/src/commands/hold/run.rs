@@ -7,7 +7,7 @@ use baton_client::Get;
 use baton_recipes::{Election, Grant, SessionId};
 use futures_util::StreamExt;
 
-use super::{HAND_OVER, Held, Holding};
+use super::{HAND_OVER, Held, Holding, nesting};
 use crate::error::{Failure, LOST, Result};
 use crate::output::{Reply, on_one_line};
 use crate::supervise::{self, Exit, Task, describe_loss, report_renewals};
@@ -29,7 +29,7 @@ impl Holding<'_> {
         self,
         held: Held,
         command: &[OsString],
-        environment: Vec<(&'static str, String)>,
+        mut environment: Vec<(&'static str, String)>,
     ) -> Result<()> {
         if command.is_empty() {
             if let Err(failure) = self.print_key(&held).await {
@@ -39,6 +39,7 @@ impl Holding<'_> {
             return self.until_signal(held).await;
         }
         let what = format!("{} {:?}", self.words.what, self.name);
+        environment.push(nesting::variable(held.grant()));
         let mut request = None;
         let requested = self.requested(held.grant().clone());
         let task = Task {

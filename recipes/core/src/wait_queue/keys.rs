@@ -7,6 +7,7 @@
 //! baton.recipes/taken-over/calls/<lease>/<id>      marker: a retry has superseded the call with this request ID
 //! baton.recipes/sessions/<lease>                   a session's label
 //! baton.recipes/lanes/<lease>/<lane>               deduplicates a session's transactions
+//! baton.recipes/lanes/<lease>/nested/<other>       the session waits for its nested command, which has the session <other>
 //! ```
 //!
 //! Readers, permits and candidates are in [`lock`](super::lock), [`semaphore`](super::semaphore) and
@@ -97,6 +98,25 @@ pub fn session(lease: i64) -> String {
 /// Returns the key of one of a session's deduplication lanes.
 pub fn lane(lease: i64, lane: u64) -> String {
     format!("{LANES}{}/{lane:016x}", LeaseHex(lease))
+}
+
+/// The resource name with which the wait-for graph reports that a session waits for its [`nested`] command.
+pub const NESTED_COMMAND: &str = "baton.recipes/nested-command";
+
+/// Returns the directory of a session's [`nested`] keys. It is among the lanes, so permissions on session keys cover it.
+pub fn nested_directory(ancestor: i64) -> String {
+    format!("{LANES}{}/nested", LeaseHex(ancestor))
+}
+
+/// Returns the key that records that the session `ancestor` releases nothing until the session `descendant` has finished.
+pub fn nested(ancestor: i64, descendant: i64) -> String {
+    format!("{}/{}", nested_directory(ancestor), LeaseHex(descendant))
+}
+
+/// Returns the descendant of a [`nested`] key.
+pub fn descendant(key: &[u8]) -> Option<i64> {
+    let (_, digits) = split_last(key)?;
+    i64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
 /// Returns the lease of a [`session`] or [`lane`] key, if the key spells it canonically.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::keys::{self, CANDIDATES, Range, SEMAPHORES};
 use super::{election, lock, semaphore};
-use crate::RESERVED;
+use crate::{RESERVED, run_once};
 
 /// The rule by which a waiter acquires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl Position {
             (ancestor(2)?, Rule::Permits(request))
         } else if key.starts_with(CANDIDATES.as_bytes()) {
             (ancestor(1)?, Rule::Candidate)
-        } else if key.starts_with(RESERVED.as_bytes()) {
+        } else if key.starts_with(RESERVED.as_bytes()) && !run_once::is_lock(directory.as_bytes()) {
             return None;
         } else if let Some(name) = lock::read_lock_of(directory) {
             (name, Rule::Shared)

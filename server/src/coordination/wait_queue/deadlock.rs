@@ -8,9 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use baton_recipes_core::wait_queue::keys::candidates;
+use baton_recipes_core::RESERVED;
+use baton_recipes_core::wait_queue::keys::{candidates, descendant, nested_directory, split_last};
 use baton_recipes_core::wait_queue::semaphore::permits_of;
-use baton_recipes_core::wait_queue::{Position, Rule};
+use baton_recipes_core::wait_queue::{Position, Rule, lock};
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 use tokio::sync::{Mutex, MutexGuard};
@@ -47,6 +48,8 @@ struct Search<'a> {
     /// Sessions whose keys have been or will be visited.
     seen: BTreeSet<i64>,
     next: Vec<i64>,
+    /// Pairs of a session and the session of one of its nested commands.
+    nested: Vec<(i64, i64)>,
     visited: usize,
     large: Option<MutexGuard<'a, ()>>,
 }
@@ -67,6 +70,7 @@ impl Search<'_> {
             self.wait_outside(position, sessions[0]).await?;
         }
         while let Some(session) = self.next.pop() {
+            self.read_nested(session).await?;
             let keys: Vec<Bytes> = keys_of(&state.read(), session).cloned().collect();
             for key in keys {
                 self.step().await?;
@@ -82,6 +86,25 @@ impl Search<'_> {
                     Rule::Candidate => self.wait_outside(&position, session).await?,
                     _ => self.read_queue(&position).await?,
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the nested commands that `session` waits for.
+    async fn read_nested(&mut self, session: i64) -> Result<(), Interrupt> {
+        let state = self.wait_queues.core.state();
+        let records = KeyRange::directory(nested_directory(session).as_bytes());
+        let descendants: Vec<i64> = {
+            let state = state.read();
+            let records = state.by_directory(&records).take(VISITED_MAX);
+            records.filter_map(descendant).collect()
+        };
+        for descendant in descendants {
+            self.step().await?;
+            self.nested.push((session, descendant));
+            if self.seen.insert(descendant) {
+                self.next.push(descendant);
             }
         }
         Ok(())
@@ -216,8 +239,25 @@ fn sessions_behind(state: &State, position: &Position) -> Vec<i64> {
     queued.chain(outside).take(PRECHECK_MAX + 1).collect()
 }
 
+/// Whether a lock whose name encloses that of `position` has a newer key: a key of `a/b` also blocks the waiters of `a`.
+fn may_block_enclosing_lock(state: &State, position: &Position) -> bool {
+    if position.key.starts_with(RESERVED.as_bytes()) {
+        return false;
+    }
+    let created = state.create_revision(&position.key);
+    let has_newer_key = |directory: &[u8]| {
+        // Leaves out the subdirectories, which belong to unrelated locks.
+        let only = KeyRange::new([directory, b"/"].concat().into(), Bytes::new());
+        let newest = state.by_directory(&only).next_back();
+        newest.and_then(|key| state.create_revision(key)) > created
+    };
+    let names = std::iter::successors(Some(position.directory()), |name| Some(split_last(name)?.0));
+    let mut enclosing = names.skip(1);
+    enclosing.any(|name| has_newer_key(name) || has_newer_key(&lock::readers(name)))
+}
+
 /// Whether a session that waits for `origin`, directly or not, may be ahead of `newest`. Waiters that joined behind `newest` run
-/// their own search.
+/// their own search, and so do nested commands.
 ///
 /// This walks the graph backwards, which usually ends at once, whereas the search visits the whole queue of `newest`.
 fn may_close_cycle(state: &State, origin: i64, newest: &Waiter) -> bool {
@@ -230,10 +270,13 @@ fn may_close_cycle(state: &State, origin: i64, newest: &Waiter) -> bool {
             if let Some(position) = Position::parse(key, session) {
                 let is_wanted = |own: &Position| {
                     let leader = own.leader();
-                    leader.as_ref().unwrap_or(own).queue == position.queue
+                    queue_of(leader.as_ref().unwrap_or(own)).contains(key)
                 };
                 let behind = sessions_behind(state, &position);
-                if newest.positions.iter().any(is_wanted) || behind.contains(&origin) {
+                if newest.positions.iter().any(is_wanted)
+                    || behind.contains(&origin)
+                    || may_block_enclosing_lock(state, &position)
+                {
                     return true;
                 }
                 visited += behind.len();
@@ -292,6 +335,7 @@ impl WaitQueues {
             queues: BTreeMap::new(),
             seen: BTreeSet::new(),
             next: Vec::new(),
+            nested: Vec::new(),
             visited: 0,
             large: None,
         };
@@ -313,6 +357,10 @@ impl WaitQueues {
         if search.large.is_some() {
             core_thread::offload().await;
         }
-        Ok(Some(inspect(Graph::new(search.queues.into_values()))))
+        let mut graph = Graph::new(search.queues.into_values());
+        for (ancestor, descendant) in search.nested {
+            graph.nest(ancestor, descendant);
+        }
+        Ok(Some(inspect(graph)))
     }
 }

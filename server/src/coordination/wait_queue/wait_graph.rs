@@ -4,11 +4,13 @@
 //! a session that has acquired everywhere releases everything, which admits further waiters. The sessions that remain are
 //! deadlocked. Every pass visits each entry a constant number of times.
 //!
-//! A lock is a semaphore in which a reader takes one permit and a writer takes all.
+//! A lock is a semaphore in which a reader takes one permit and a writer takes all. A session also waits for the sessions of its
+//! nested commands.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 
 /// The limit of a lock, and the weight of a writer.
@@ -25,6 +27,17 @@ pub struct Wait {
     pub name: String,
     /// Lease of the blocking session.
     pub behind: i64,
+}
+
+impl Wait {
+    fn nested(session: i64, descendant: i64) -> Self {
+        Self {
+            session,
+            key: keys::nested(session, descendant).into(),
+            name: keys::NESTED_COMMAND.to_owned(),
+            behind: descendant,
+        }
+    }
 }
 
 /// A holder or waiter.
@@ -162,8 +175,11 @@ impl<'a> Blocked<'a> {
 struct Session {
     /// Index of the queue and of the entry, for each of its entries.
     entries: Vec<(usize, usize)>,
-    /// Number of its waiters that have not acquired.
+    /// Number of its waiters that have not acquired, plus its descendants that have not finished.
     blocked: usize,
+    /// Sessions of its nested commands.
+    descendants: Vec<i64>,
+    ancestors: Vec<i64>,
 }
 
 /// The wait-for graph.
@@ -186,6 +202,28 @@ impl Graph {
             }
         }
         Self { queues, sessions }
+    }
+
+    /// Makes `ancestor` wait until `descendant` has finished.
+    pub fn nest(&mut self, ancestor: i64, descendant: i64) {
+        let outer = self.sessions.entry(ancestor).or_default();
+        outer.descendants.push(descendant);
+        outer.blocked += 1;
+        let inner = self.sessions.entry(descendant).or_default();
+        inner.ancestors.push(ancestor);
+    }
+
+    /// Returns the descendants of `session` that are blocked.
+    fn descendants(&self, session: i64) -> impl Iterator<Item = i64> {
+        let all = self.sessions.get(&session).into_iter();
+        let all = all.flat_map(|it| &it.descendants).copied();
+        all.filter(|it| self.sessions.get(it).is_some_and(|it| it.blocked > 0))
+    }
+
+    /// Orders sessions by their newest blocked waiter. A waiter without a key in the queue counts as the newest.
+    fn recency(&self, session: i64) -> (Option<i64>, i64) {
+        let created = |waiter: Blocked<'_>| waiter.entry.created.unwrap_or(i64::MAX);
+        (self.blocked(session).map(created).max(), session)
     }
 
     fn blocked(&self, session: i64) -> impl Iterator<Item = Blocked<'_>> {
@@ -219,6 +257,10 @@ impl Graph {
                 let blockers = waiter.new_blockers(&mut visited);
                 next.extend(blockers.filter(|blocker| seen.insert(*blocker)));
             }
+            for descendant in self.descendants(session).take(most - waits.len()) {
+                waits.push(Wait::nested(session, descendant));
+                next.extend(seen.insert(descendant).then_some(descendant));
+            }
         }
         (waits, seen)
     }
@@ -228,25 +270,40 @@ impl Graph {
         let free = self.sessions.iter().filter(|(_, it)| it.blocked == 0);
         let mut free: Vec<i64> = free.map(|(session, _)| *session).collect();
         while let Some(session) = free.pop() {
-            for (queue, at) in self.sessions.remove(&session).unwrap_or_default().entries {
+            let finished = self.sessions.remove(&session).unwrap_or_default();
+            let mut unblock = |id: i64| {
+                if let Some(session) = self.sessions.get_mut(&id) {
+                    session.blocked -= 1;
+                    free.extend((session.blocked == 0).then_some(id));
+                }
+            };
+            finished.ancestors.into_iter().for_each(&mut unblock);
+            for (queue, at) in finished.entries {
                 self.queues[queue].release(at);
-                self.queues[queue].advance(|acquired| {
-                    if let Some(session) = self.sessions.get_mut(&acquired) {
-                        session.blocked -= 1;
-                        free.extend((session.blocked == 0).then_some(acquired));
-                    }
-                });
+                self.queues[queue].advance(&mut unblock);
             }
         }
     }
 
-    /// Returns a cycle that one of `sessions` is part of or waits for. Call [`retain_deadlocked`](Self::retain_deadlocked) first.
+    /// Returns a cycle that one of `sessions` is part of or waits for. It starts at its newest waiter, so that all clients agree
+    /// on which one gives up. Call [`retain_deadlocked`](Self::retain_deadlocked) first.
     pub fn any_cycle(&self, sessions: &[i64]) -> Option<Vec<Wait>> {
         let deadlocked = sessions.iter().filter(|it| self.sessions.contains_key(it));
-        let mut at = *deadlocked.min()?;
+        let newest = *deadlocked.max_by_key(|it| self.recency(**it))?;
+        let mut cycle = self.cycle(newest).or_else(|| self.cycle_ahead(newest))?;
+        let start = (0..cycle.len()).max_by_key(|at| self.recency(cycle[*at].session))?;
+        cycle.rotate_left(start);
+        Some(cycle)
+    }
+
+    /// Returns a cycle that the deadlocked session `at` waits for.
+    fn cycle_ahead(&self, mut at: i64) -> Option<Vec<Wait>> {
         let mut seen = BTreeSet::new();
         while seen.insert(at) {
-            at = self.blocked(at).next()?.blockers(0).next()?;
+            at = match self.blocked(at).next() {
+                Some(waiter) => waiter.blockers(0).next()?,
+                None => self.descendants(at).next()?,
+            };
         }
         self.cycle(at)
     }
@@ -254,24 +311,31 @@ impl Graph {
     /// Returns the shortest cycle through `session`, starting at it. Call [`retain_deadlocked`](Self::retain_deadlocked) first.
     pub fn cycle(&self, session: i64) -> Option<Vec<Wait>> {
         let mut visited = vec![[0; 2]; self.queues.len()];
-        let mut reached_by: BTreeMap<i64, Blocked<'_>> = BTreeMap::new();
+        // The waiting session, and its waiter unless it waits for a nested command.
+        let mut reached_by: BTreeMap<i64, (i64, Option<Blocked<'_>>)> = BTreeMap::new();
+        let wait = |(from, waiter): (i64, Option<Blocked<'_>>), behind: i64| match waiter {
+            Some(waiter) => waiter.wait(behind),
+            None => Wait::nested(from, behind),
+        };
         let mut next = VecDeque::from([session]);
         while let Some(at) = next.pop_front() {
-            for waiter in self.blocked(at) {
-                for behind in waiter.new_blockers(&mut visited) {
-                    if behind == session {
-                        let earlier =
-                            |wait: &Wait| Some(reached_by.get(&wait.session)?.wait(wait.session));
-                        let back = std::iter::successors(Some(waiter.wait(behind)), earlier);
-                        let mut cycle: Vec<_> = back.collect();
-                        cycle.reverse();
-                        return Some(cycle);
-                    }
-                    reached_by.entry(behind).or_insert_with(|| {
-                        next.push_back(behind);
-                        waiter
-                    });
+            let queued = self.blocked(at).flat_map(|waiter| {
+                let blockers = waiter.new_blockers(&mut visited);
+                blockers.map(move |behind| (Some(waiter), behind))
+            });
+            let nested = self.descendants(at).map(|behind| (None, behind));
+            for (waiter, behind) in queued.chain(nested) {
+                if behind == session {
+                    let earlier = |it: &Wait| Some(wait(*reached_by.get(&it.session)?, it.session));
+                    let back = std::iter::successors(Some(wait((at, waiter), behind)), earlier);
+                    let mut cycle: Vec<_> = back.collect();
+                    cycle.reverse();
+                    return Some(cycle);
                 }
+                reached_by.entry(behind).or_insert_with(|| {
+                    next.push_back(behind);
+                    (at, waiter)
+                });
             }
         }
         None
