@@ -1,6 +1,7 @@
 //! Admission control: rejects writes before they are proposed if the store is over quota or applying lags too far behind.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -9,12 +10,16 @@ use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RequestOp, 
 use baton_recipes_core::priority::Priority;
 
 use super::proposal::INTERNAL_CALLER;
+use crate::base::log_throttle::LogThrottle;
+use crate::base::memory;
 use crate::core::{Core, ProposeError};
 
 /// Assumed storage overhead of a key-value pair.
 const PAIR_OVERHEAD_BYTES: u64 = 256;
 /// Assumed storage cost of a lease.
 const LEASE_BYTES: u64 = 64;
+/// Assumed memory of a live key with a small value. The index keeps every live key in memory.
+const KEY_MEMORY_BYTES: u64 = 320;
 
 /// Rejects writes that exceed the quota or would overload this member.
 #[derive(Clone)]
@@ -22,6 +27,7 @@ pub struct Admission {
     core: Core,
     /// `None`: no limit.
     quota_bytes: Option<u64>,
+    logged: Arc<LogThrottle<()>>,
 }
 
 impl fmt::Debug for Admission {
@@ -39,7 +45,11 @@ pub struct NoSpace;
 impl Admission {
     /// Creates the admission control with a storage quota, or `None` for no limit.
     pub fn new(core: Core, quota_bytes: Option<u64>) -> Self {
-        Self { core, quota_bytes }
+        Self {
+            core,
+            quota_bytes,
+            logged: Arc::default(),
+        }
     }
 
     /// Returns the quota, or 0 if there is none.
@@ -75,12 +85,16 @@ impl Admission {
     /// # Errors
     /// The store is full.
     pub async fn space_for(&self, cost: u64, priority: Priority) -> Result<(), NoSpace> {
-        let Some(quota) = self.quota_bytes.filter(|_| cost > 0) else {
+        if cost == 0 {
             return Ok(());
-        };
+        }
+        let quota = self.quota_bytes.unwrap_or(u64::MAX);
         let member_id = self.core.member_id();
         let raised = {
             let state = self.core.state().read();
+            if priority == Priority::Bulk {
+                self.memory_for(state.key_count())?;
+            }
             if state.size_bytes().saturating_add(cost) < quota {
                 return Ok(());
             }
@@ -108,6 +122,24 @@ impl Admission {
             Priority::Bulk => Err(NoSpace),
             _ => Ok(()),
         }
+    }
+
+    /// Checks that the live keys leave half of the memory limit free. Beyond the limit, every member would be killed, and again
+    /// after each restart.
+    fn memory_for(&self, keys: usize) -> Result<(), NoSpace> {
+        let is_exceeded = |limit: &u64| keys as u64 * KEY_MEMORY_BYTES > limit / 2;
+        let Some(memory_limit_bytes) = memory::limit_bytes().filter(is_exceeded) else {
+            return Ok(());
+        };
+        if self.logged.should_log(()) {
+            tracing::warn!(
+                keys,
+                memory_limit_bytes,
+                "refusing puts and pushes because live keys fill half of the memory limit: delete keys, drain queues, or give \
+                 the member more memory"
+            );
+        }
+        Err(NoSpace)
     }
 }
 

@@ -101,6 +101,19 @@ async fn history_is_compacted_before_it_exhausts_the_memory() {
 }
 
 #[tokio::test]
+async fn live_keys_that_fill_the_memory_stop_puts_but_not_locks() {
+    let cluster = start(&["--memory-limit-bytes=6400"]).await;
+    let client = cluster.members[0].client();
+    for number in 0..11 {
+        client.put(format!("k/{number}"), "").await.expect("a put");
+    }
+    let refused = client.kv().put(leased_put("more", "", 0)).await;
+    assert_eq!(refused.expect_err("a bulk write").message(), NO_SPACE);
+    let lease = grant(&client, 600).await;
+    acquire(&client, "lock", lease).await;
+}
+
+#[tokio::test]
 async fn locks_use_a_bounded_reserve_while_puts_are_refused() {
     let cluster = start(&[KEEP_ALL]).await;
     let (member, client) = (&cluster.members[0], cluster.members[0].client());
