@@ -159,6 +159,9 @@ pub struct Held {
     /// The claimed job. Set only for a `queue`.
     #[prost(message, optional, tag = "3")]
     pub job: ::core::option::Option<Job>,
+    /// Stored limit of a `semaphore`, which applies even if the request names another. 0 for other resources.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
 }
 /// A claimed or dead-lettered job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3720,6 +3720,9 @@ impl serde::Serialize for Held {
         if self.job.is_some() {
             len += 1;
         }
+        if self.limit != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.Held", len)?;
         if self.fencing_token != 0 {
             #[allow(clippy::needless_borrow)]
@@ -3733,6 +3736,9 @@ impl serde::Serialize for Held {
         }
         if let Some(v) = self.job.as_ref() {
             struct_ser.serialize_field("job", v)?;
+        }
+        if self.limit != 0 {
+            struct_ser.serialize_field("limit", &self.limit)?;
         }
         struct_ser.end()
     }
@@ -3748,6 +3754,7 @@ impl<'de> serde::Deserialize<'de> for Held {
             "fencingToken",
             "key",
             "job",
+            "limit",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -3755,6 +3762,7 @@ impl<'de> serde::Deserialize<'de> for Held {
             FencingToken,
             Key,
             Job,
+            Limit,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -3779,6 +3787,7 @@ impl<'de> serde::Deserialize<'de> for Held {
                             "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
                             "key" => Ok(GeneratedField::Key),
                             "job" => Ok(GeneratedField::Job),
+                            "limit" => Ok(GeneratedField::Limit),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -3801,6 +3810,7 @@ impl<'de> serde::Deserialize<'de> for Held {
                 let mut fencing_token__ = None;
                 let mut key__ = None;
                 let mut job__ = None;
+                let mut limit__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::FencingToken => {
@@ -3825,12 +3835,21 @@ impl<'de> serde::Deserialize<'de> for Held {
                             }
                             job__ = map_.next_value()?;
                         }
+                        GeneratedField::Limit => {
+                            if limit__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("limit"));
+                            }
+                            limit__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(Held {
                     fencing_token: fencing_token__.unwrap_or_default(),
                     key: key__.unwrap_or_default(),
                     job: job__,
+                    limit: limit__.unwrap_or_default(),
                 })
             }
         }

@@ -49,6 +49,18 @@ async fn concurrent_tries_at_all_members_get_every_free_permit_in_few_log_entrie
 }
 
 #[tokio::test]
+async fn a_caller_that_names_another_limit_is_told_the_stored_one() {
+    let fixture = Fixture::of(1).await;
+    let with_limit = |limit| HoldRequest {
+        limit,
+        ..semaphore("s")
+    };
+    let _first = start(fixture.client(), with_limit(2)).await.unwrap();
+    let (_second, _, event) = start(fixture.client(), with_limit(5)).await.unwrap();
+    assert!(matches!(event, Event::Held(held) if held.limit == 2));
+}
+
+#[tokio::test]
 async fn a_deadlock_is_found_behind_many_semaphore_waiters() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();

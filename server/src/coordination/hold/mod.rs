@@ -313,8 +313,17 @@ impl Hold {
         }
         let fencing_token = held.create_revision();
         self.fencing_token.store(fencing_token, Ordering::Relaxed);
+        let limit = match &self.target {
+            Target::Permits { directory, .. } => {
+                let stored = self.coordinator.wait_queues.limit(directory).await;
+                // The permits are held, so a failed read must not end the call.
+                stored.ok().flatten().unwrap_or_default()
+            }
+            _ => 0,
+        };
         let reported = pb::Held {
             fencing_token,
+            limit,
             key: keys.first().cloned().unwrap_or_default(),
             job: match &mut held {
                 Acquired::Claim(held) => held.job.take(),

@@ -183,7 +183,7 @@ impl WaitQueues {
     }
 
     /// Reads the limit of a semaphore, if it has one.
-    pub(super) async fn limit(&self, semaphore: &str) -> Result<Option<u32>, WaitError> {
+    pub async fn limit(&self, semaphore: &str) -> Result<Option<u32>, WaitError> {
         let stored = scan::pair(&self.core, &semaphore::limit_key(semaphore)).await?;
         stored.map(|stored| limit_of(&stored.value)).transpose()
     }
