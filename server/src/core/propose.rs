@@ -270,9 +270,11 @@ impl Core {
                     if level < feature_level::WITH_CALLS {
                         return Err(ProposeError::MembersTooOld);
                     }
-                    command.level = feature_level::WITH_CALLS;
+                    command.level = command.level.max(feature_level::WITH_CALLS);
                 }
-                true if needs_guards => command.level = feature_level::WITH_GUARDS,
+                true if needs_guards => {
+                    command.level = command.level.max(feature_level::WITH_GUARDS);
+                }
                 // Without deduplication, a retry could be applied twice.
                 false if !caller.retry_id.is_empty() => return Err(ProposeError::MembersTooOld),
                 // No write guards exist at this level, so the tokens are not needed.

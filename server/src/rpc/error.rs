@@ -170,7 +170,10 @@ impl RpcError {
                 InvalidArgument,
                 "etcdserver: too many operations in txn request",
             ),
-            Self::TooManyLocks(_) => (InvalidArgument, "baton: too many locks in `lock` and `also`"),
+            Self::TooManyLocks(_) => (
+                InvalidArgument,
+                "baton: too many locks in `lock` and `also`",
+            ),
             Self::DuplicateKey => (
                 InvalidArgument,
                 "etcdserver: duplicate key given in txn request",

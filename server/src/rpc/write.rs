@@ -116,7 +116,11 @@ impl Write for pb::TxnRequest {
     }
 
     fn priority(&self) -> Priority {
-        Priority::of_txn(self)
+        // A transaction without operations only records the outcome of a call that is already admitted.
+        match self.success.is_empty() && self.failure.is_empty() {
+            true => Priority::Release,
+            false => Priority::of_txn(self),
+        }
     }
 
     fn has_ranges(&self) -> bool {

@@ -95,7 +95,11 @@ impl Queue {
                     .await?;
                 Ok(u32::from(response.succeeded))
             };
-            count += coordinator.deduplicate::<u32>(&caller, one).await?;
+            count += match coordinator.deduplicate::<u32>(&caller, one).await {
+                // That error promises that the call had no effect.
+                Err(RpcError::TooManyRequests) if count > 0 => return Err(RpcError::Timeout),
+                changed => changed?,
+            };
         }
         Ok(count)
     }
