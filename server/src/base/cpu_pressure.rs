@@ -14,6 +14,8 @@ const BURST: Duration = Duration::from_millis(2);
 const REST_MAX: Duration = Duration::from_millis(30);
 /// Shorter rests are skipped, because the timer would round them up.
 const REST_MIN: Duration = Duration::from_millis(1);
+/// Minimum period over which [`share`] is measured.
+const SHARE_WINDOW: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy)]
 struct Sample {
@@ -24,6 +26,23 @@ struct Sample {
 
 thread_local! {
     static LAST: Cell<Option<Sample>> = const { Cell::new(None) };
+    /// The start of the current window with the run delay at that time, and the share in the previous window.
+    static SHARE: Cell<Option<(Instant, Duration, f64)>> = const { Cell::new(None) };
+}
+
+/// Returns the share of recent time that this thread spent waiting for a CPU, from 0 to 1. Not for use in simulation.
+pub fn share() -> f64 {
+    let (now, last) = (Instant::now(), SHARE.get());
+    if let Some((_, _, share)) = last.filter(|(at, ..)| now < *at + SHARE_WINDOW) {
+        return share;
+    }
+    let run_delay = run_delay();
+    let share = last.map_or(0.0, |(at, before, _)| {
+        let waited = run_delay.saturating_sub(before);
+        waited.div_duration_f64(now - at).min(1.0)
+    });
+    SHARE.set(Some((now, run_delay, share)));
+    share
 }
 
 /// Returns the time until which bulk work on this thread should rest, if any. Not for use in simulation.

@@ -13,11 +13,12 @@ use baton_proto::log::Caller;
 use baton_recipes_core::priority::Priority;
 use metrics::{Gauge, counter, gauge};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::apply::lock_traffic::LockTraffic;
 use crate::base::fair_semaphore::{FairSemaphore, Flow, Permit, QueueLimits, Shed};
 use crate::base::log_throttle::LogThrottle;
-use crate::base::{core_thread, memory};
+use crate::base::{core_thread, cpu_pressure, memory};
 
 pub use read::{ReadTicket, Reservation};
 pub use write::has_ranges;
@@ -63,6 +64,13 @@ const READ_WAIT_AT_HEAD: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES: u64 = 256 << 20;
 /// The response budget and the queues of writes are each at most the memory limit divided by this.
 const MEMORY_DIVISOR: u64 = 16;
+
+/// A pool is overloaded, and not merely busy, if a request has waited this long for a seat.
+const OVERLOADED_WAIT: Duration = Duration::from_millis(100);
+/// Time for which a seat of an overloaded pool stays idle, if the thread spends all its time waiting for a CPU.
+const IDLE_SEAT: Duration = Duration::from_millis(500);
+/// Upper bound on that time, which guarantees bulk work some throughput.
+const IDLE_SEAT_MAX: Duration = Duration::from_millis(200);
 
 /// The work that a read has turned out to need.
 #[derive(Clone, Copy, Debug)]
@@ -139,6 +147,24 @@ impl Overload {
         core_thread::leave().await;
         let acquired = pool.semaphore.acquire(flow, cost).await;
         acquired.map_err(|Shed| self.shed(pool.name, pool.priority, flow.user))
+    }
+
+    /// Queues for a seat in `pool`. During lock traffic, an overloaded pool of bulk work then leaves the seat idle for a while: a
+    /// lock passes through a dozen threads, and on a saturated machine it waits for a CPU at each of them.
+    async fn queue_for_seat(&self, pool: &Pool, flow: Flow<'_>, cost: u64) -> Result<Permit, Shed> {
+        let started = Instant::now();
+        let permit = self.queue(pool, flow, cost).await?;
+        // A simulation has no connections.
+        if pool.priority == Priority::Bulk
+            && flow.connection != core_thread::NO_CONNECTION
+            && self.lock_traffic.is_recent()
+        {
+            let idle = IDLE_SEAT.mul_f64(cpu_pressure::share()).min(IDLE_SEAT_MAX);
+            if started.elapsed() >= OVERLOADED_WAIT {
+                tokio::time::sleep(idle).await;
+            }
+        }
+        Ok(permit)
     }
 
     /// Records that a request was shed because of `limit`.

@@ -158,7 +158,7 @@ impl ReadTicket<'_> {
             self.reserved = Some(Box::pin(room).await?);
         }
         if let Some(pool) = overload.seats(self.class).filter(|_| self.seat.is_none()) {
-            self.seat = Some(Box::pin(overload.queue(pool, flow, 1)).await?);
+            self.seat = Some(Box::pin(overload.queue_for_seat(pool, flow, 1)).await?);
         }
         Ok(())
     }

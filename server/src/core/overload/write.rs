@@ -123,7 +123,9 @@ impl Core {
 
     async fn queue_write(&self, pool: &Pool, caller: &Caller, weight: u64) -> Result<Permit, Shed> {
         let overload = &self.shared.overload;
-        let permit = overload.queue(pool, flow_of(caller), weight).await?;
+        let permit = overload
+            .queue_for_seat(pool, flow_of(caller), weight)
+            .await?;
         let room = self.flusher_room(pool.priority);
         match timeout(self.identity().request_timeout, room).await {
             Ok(()) => Ok(permit),
