@@ -67,6 +67,13 @@ groups:
           summary: "The history on {{ $labels.instance }} uses more than a quarter of the memory limit"
           description: "Set auto-compaction-retention, run `batonctl compaction`, or raise the memory limit."
 
+      - alert: BatonKeysFillMemory
+        expr: rate(baton_memory_refusals_total{job="baton"}[5m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses puts and pushes because its keys fill the memory limit"
+          description: "Delete keys, drain queues, compact, or raise the memory limit."
+
       - alert: BatonCertificateEnds
         expr: baton_certificate_days_left{job="baton"} < 14
         labels: { severity: warning }

@@ -8,6 +8,8 @@ use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest};
 use baton_recipes_core::priority::Priority;
+use baton_state_machine::State;
+use metrics::counter;
 
 use super::proposal::INTERNAL_CALLER;
 use crate::base::log_throttle::LogThrottle;
@@ -19,7 +21,7 @@ const PAIR_OVERHEAD_BYTES: u64 = 256;
 /// Assumed storage cost of a lease.
 const LEASE_BYTES: u64 = 64;
 /// Assumed memory of a live key with a small value. The index keeps every live key in memory.
-const KEY_MEMORY_BYTES: u64 = 320;
+const KEY_MEMORY_BYTES: u64 = 256;
 
 /// Rejects writes that exceed the quota or would overload this member.
 #[derive(Clone)]
@@ -93,7 +95,7 @@ impl Admission {
         let raised = {
             let state = self.core.state().read();
             if priority == Priority::Bulk {
-                self.memory_for(state.key_count())?;
+                self.check_memory(&state)?;
             }
             if state.size_bytes().saturating_add(cost) < quota {
                 return Ok(());
@@ -124,19 +126,23 @@ impl Admission {
         }
     }
 
-    /// Checks that the live keys leave half of the memory limit free. Beyond the limit, every member would be killed, and again
+    /// Checks that the index leaves a quarter of the memory limit free. Beyond the limit, every member would be killed, and again
     /// after each restart.
-    fn memory_for(&self, keys: usize) -> Result<(), NoSpace> {
-        let is_exceeded = |limit: &u64| keys as u64 * KEY_MEMORY_BYTES > limit / 2;
+    fn check_memory(&self, state: &State) -> Result<(), NoSpace> {
+        let (keys, history_bytes) = (state.key_count(), state.history_memory());
+        let used = keys as u64 * KEY_MEMORY_BYTES + history_bytes;
+        let is_exceeded = |limit: &u64| used > limit / 4 * 3;
         let Some(memory_limit_bytes) = memory::limit_bytes().filter(is_exceeded) else {
             return Ok(());
         };
+        counter!("baton_memory_refusals_total").increment(1);
         if self.logged.should_log(()) {
             tracing::warn!(
                 keys,
+                history_bytes,
                 memory_limit_bytes,
-                "refusing puts and pushes because live keys fill half of the memory limit: delete keys, drain queues, or give \
-                 the member more memory"
+                "refusing puts and pushes because keys and history fill three quarters of the memory limit: delete keys, \
+                 drain queues, compact, or give the member more memory"
             );
         }
         Err(NoSpace)

@@ -354,6 +354,10 @@ const COUNTERS: &[(&str, &str)] = &[
         "Compactions that this member requested because its quota or memory was running out.",
     ),
     (
+        "baton_memory_refusals_total",
+        "Puts and pushes refused because keys and history fill the memory limit.",
+    ),
+    (
         "baton_storage_reserve_writes_total",
         "Writes admitted to the storage reserve under the NOSPACE alarm.",
     ),
