@@ -55,10 +55,12 @@ impl Context {
             let priority = request.priority();
             self.admission.space_for(request.cost(), priority).await?;
             request.validate(&self.limits)?;
-            let mut weight = request.cost().max(request.encoded_len() as u64);
-            if priority == Priority::Bulk && request.has_ranges() {
-                weight += self.core.weight_of_visits(request.clone().into_op());
-            }
+            let (visits, _room) = match priority == Priority::Bulk && request.has_ranges() {
+                // Boxed, so that other writes reserve no space for it.
+                true => Box::pin(self.core.admit_ranges(caller, request.clone().into_op())).await?,
+                false => (0, None),
+            };
+            let weight = request.cost().max(request.encoded_len() as u64) + visits;
             let seat = self.core.admit_write(caller, priority, weight).await?;
             let committed = self.core.propose(caller, request).await?;
             seat.committed(&self.core);

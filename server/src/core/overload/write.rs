@@ -11,10 +11,11 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    BACKLOG_ENTRIES, ENTRY_BYTES, Overload, Pool, TIGHT_BYTES_PER_MS, TIGHT_WINDOW_BYTES,
-    VISIT_BYTES, WRITE_WINDOW_BYTES, flow_of,
+    BACKLOG_ENTRIES, ENTRY_BYTES, MEMORY_DIVISOR, Overload, Pool, RESPONSE_BYTES,
+    TIGHT_BYTES_PER_MS, TIGHT_WINDOW_BYTES, VISIT_BYTES, WRITE_WINDOW_BYTES, flow_of,
 };
 use crate::base::fair_semaphore::{Permit, Shed};
+use crate::base::memory;
 use crate::core::{Core, ProposeError};
 use crate::storage::flusher::QUEUE_BYTES_MAX;
 
@@ -75,15 +76,37 @@ impl Core {
         Ok(())
     }
 
-    /// Returns the weight of the keys that `op` visits besides those it names, in bytes.
-    pub fn weight_of_visits(&self, op: Op) -> u64 {
+    /// Prepares the admission of a write that visits ranges. Returns the weight of the keys that it visits besides those it names,
+    /// in bytes. If its response may be large, also waits for half of the response budget, because the size of the response is
+    /// unknown until the write is applied.
+    ///
+    /// # Errors
+    /// The write was shed.
+    pub async fn admit_ranges(
+        &self,
+        caller: &Caller,
+        op: Op,
+    ) -> Result<(u64, Option<Permit>), ProposeError> {
         /// Counting takes time too, and this many already fill the tight window.
         const KEYS_MAX: usize = 4096;
+        let returns_pairs = match &op {
+            Op::DeleteRange(delete) => delete.prev_kv,
+            Op::Txn(txn) => returns_whole_range(txn),
+            _ => false,
+        };
         let command = Command {
             op: Some(op),
             ..Command::default()
         };
-        self.state().read().keys_visited(&command, KEYS_MAX) as u64 * VISIT_BYTES
+        let visited = self.state().read().keys_visited(&command, KEYS_MAX);
+        let weight = visited as u64 * VISIT_BYTES;
+        if !returns_pairs || visited < KEYS_MAX {
+            return Ok((weight, None));
+        }
+        let overload = &self.shared.overload;
+        let half = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES) / 2;
+        let room = overload.queue(&overload.responses, flow_of(caller), half);
+        Ok((weight, Some(room.await?)))
     }
 
     /// Waits until a write that weighs `bytes` may be proposed.
@@ -153,6 +176,19 @@ fn backlog_max(priority: Priority) -> Option<u64> {
         Priority::Acquire => Some(2 * BACKLOG_ENTRIES),
         Priority::Bulk => Some(BACKLOG_ENTRIES),
     }
+}
+
+/// Whether a transaction returns all pairs of a range.
+fn returns_whole_range(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    ops.any(|op| match &op.request {
+        Some(Request::RequestRange(range)) => {
+            !range.range_end.is_empty() && !range.count_only && range.limit == 0
+        }
+        Some(Request::RequestDeleteRange(delete)) => !delete.range_end.is_empty() && delete.prev_kv,
+        Some(Request::RequestTxn(nested)) => returns_whole_range(nested),
+        Some(Request::RequestPut(_)) | None => false,
+    })
 }
 
 /// Whether a transaction compares, reads or deletes a range of keys.
