@@ -2,8 +2,14 @@
 
 use std::time::Duration;
 
-use crate::driver::{Call::*, Error, Resource, Resource::*, list};
+use baton_proto::v1::{
+    self as pb, baton_client::BatonClient, hold_request::What, hold_response::Event,
+};
+use baton_recipes::Session;
+
+use crate::driver::{Call::*, Error, Resource, Resource::*, TTL, list};
 use crate::harness::Test;
+use crate::support::{LONG_TIMEOUT, background::Background};
 
 /// Checks that each waiter fails when its lease is revoked, although the holder does nothing.
 async fn revoke_waiters(t: &Test, held: Resource, waiters: &[Resource]) {
@@ -199,5 +205,54 @@ scenarios! {
         }
         leader.finish().await;
         t.until_keys("baton.recipes/candidates/*/", 0).await;
+    }
+}
+
+scenarios! {
+    // Each interface reports a semaphore's stored limit in its own way, here and in the next two scenarios.
+    [rust, rust_etcd];
+
+    async fn a_semaphore_handle_with_another_limit_returns_the_stored_limit(t: Test) {
+        let _first = t.acquire(Permits(1, 2)).await;
+        let session = Session::builder(&t.store).ttl(TTL).open().await.unwrap();
+        let semaphore = session.semaphore(&t.name, 5).unwrap();
+        let _permit = semaphore.acquire().await.unwrap();
+        assert_eq!(semaphore.limit().await.unwrap(), 2);
+    }
+}
+
+scenarios! {
+    [grpc];
+
+    async fn a_semaphore_hold_with_another_limit_reports_the_stored_limit(t: Test) {
+        let _first = t.acquire(Permits(1, 2)).await;
+        let request = pb::HoldRequest {
+            what: Some(What::Semaphore(t.name.clone())),
+            limit: 5,
+            ttl_ms: 900_000,
+            ..Default::default()
+        };
+        let client = baton_test_cluster::client::Client::new(&t.store.endpoint_in_use());
+        let mut hold = BatonClient::new(client.channel()).hold(request).await.unwrap().into_inner();
+        let held = loop {
+            if let Some(Event::Held(held)) = hold.message().await.unwrap().unwrap().event {
+                break held;
+            }
+        };
+        assert_eq!(held.limit, 2);
+    }
+}
+
+scenarios! {
+    [cli];
+
+    async fn a_semaphore_command_with_another_limit_warns(t: Test) {
+        let _first = t.acquire(Permits(1, 2)).await;
+        for (limit, warns) in [(5, true), (2, false)] {
+            let line = format!("{LONG_TIMEOUT} semaphore {} --limit={limit} --ttl=900", t.name);
+            let command = Background::with_script(&t.store.endpoint_in_use(), &line, "true");
+            let stderr = command.exits_with(0).await;
+            assert_eq!(stderr.contains("already has a limit of 2"), warns, "{stderr}");
+        }
     }
 }

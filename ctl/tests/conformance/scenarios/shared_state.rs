@@ -1,9 +1,32 @@
-//! Scenarios for counters, latches, barriers, service discovery and groups.
+//! Scenarios for counters, latches, barriers, service discovery, groups and live configuration.
 
+use baton_client::Client;
+use baton_recipes::Cache;
+use baton_test_cluster::process::Cluster;
 use futures_util::future::join_all;
 
-use crate::driver::{Call::*, Resource::*};
+use crate::driver::{Call::*, Resource::*, list, text};
 use crate::harness::Test;
+use crate::support::{background::Background, lose_disk, single};
+
+/// Replaces the one old value under `c/` with two new ones by resetting the server. `next` returns a follower's next state.
+async fn reset_while_following(cluster: &mut Cluster, mut next: impl AsyncFnMut() -> String) {
+    assert!(next().await.contains("old"));
+    lose_disk(&mut cluster.members[0]);
+    cluster.members[0].start().unwrap();
+    cluster.ready().await.unwrap();
+    // A follower that resumes by revision misses the first write and adds the second to its old state.
+    for key in ["c/b", "c/c"] {
+        cluster.members[0].client().put(key, "new").await.unwrap();
+    }
+    loop {
+        let state = next().await;
+        assert!(!state.contains("old"), "{state}");
+        if state.matches("new").count() == 2 {
+            return;
+        }
+    }
+}
 
 scenarios! {
     all;
@@ -94,5 +117,31 @@ scenarios! {
         assert_eq!(t.call(Members).await, "ann 1, bob 2");
         first.finish().await;
         assert_eq!(t.call(Members).await, "bob 2");
+    }
+}
+
+scenarios! {
+    // A gRPC `Follow` stream ends with its connection, so it cannot outlive a reset.
+    [rust, cli];
+
+    async fn a_follower_reloads_after_a_reset_and_never_mixes_old_and_new_values(t: Test) {
+        // Other tests use the shared server, so this one resets its own.
+        let mut cluster = single().await;
+        let url = cluster.members[0].url();
+        cluster.members[0].client().put("c/a", "old").await.unwrap();
+        if t.driver == "cli" {
+            let mut follow = Background::start(&url, &["follow", "c/"]);
+            reset_while_following(&mut cluster, async || follow.line().await).await;
+        } else {
+            let client = Client::new([url]).unwrap();
+            let cache = Cache::open(&client, "c/").await.unwrap();
+            let mut changes = cache.changes();
+            let next = async || {
+                changes.next().await;
+                let pairs = cache.snapshot().pairs;
+                list(pairs.iter().map(|it| text(&it.value)))
+            };
+            reset_while_following(&mut cluster, next).await;
+        }
     }
 }
