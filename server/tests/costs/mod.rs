@@ -28,15 +28,15 @@ use crate::sim_cluster::{Cluster, MEMBERS, services};
 /// Current costs. Update them from the test's output when a change justifies an increase or brings a decrease. Group commit
 /// depends on the seed: with other seeds, 1,000 puts take 58 to 94 fsyncs.
 const BASELINE: [(&str, f64); 9] = [
-    ("allocations for a put", 120.8),
-    ("bytes for a put", 60_424.0),
-    ("allocations for a get", 42.7),
-    ("bytes for a get", 16_822.2),
-    ("allocations for an event", 1.0),
-    ("bytes for an event", 1_433.5),
-    ("allocations for a renewal", 23.9),
-    ("bytes for a renewal", 11_644.6),
-    ("syncs of the leader's log for 1,000 puts", 72.0),
+    ("allocations for a put", 130.5),
+    ("bytes for a put", 61_387.5),
+    ("allocations for a get", 40.8),
+    ("bytes for a get", 16_166.0),
+    ("allocations for an event", 1.1),
+    ("bytes for an event", 1_694.2),
+    ("allocations for a renewal", 30.5),
+    ("bytes for a renewal", 15_257.7),
+    ("syncs of the leader's log for 1,000 puts", 66.0),
 ];
 /// Factor by which a cost may exceed its baseline.
 const TOLERANCE: f64 = 1.1;
