@@ -46,7 +46,7 @@ impl State {
 pub struct CompactionPoint {
     /// The revision.
     pub revision: i64,
-    /// What a compaction at `revision` frees.
+    /// Storage and memory freed by a compaction at `revision`.
     pub freed: HistorySize,
     /// A lower revision at which a compaction frees too little. The survey cannot tell the revisions in between apart.
     pub previous: i64,
@@ -62,7 +62,7 @@ pub struct HistorySurvey {
     /// Number of revisions in an interval.
     width: i64,
     intervals: Vec<HistorySize>,
-    /// What a compaction at `low` frees.
+    /// Storage and memory freed by a compaction at `low`.
     up_to_low: HistorySize,
     total: HistorySize,
     after: Option<Bytes>,

@@ -19,7 +19,7 @@ const BEHIND_MAX: usize = 10;
 /// The wait-for graph around a queue.
 #[derive(Debug)]
 pub struct Around {
-    /// What the queue's sessions wait for elsewhere and who waits for them, transitively.
+    /// Wait-for edges from and to the queue's sessions in other queues, followed transitively.
     pub waits: Vec<Wait>,
     /// A cycle that one of the sessions is part of or waits for. Empty if there is none.
     pub deadlock: Vec<Wait>,
