@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 
 use baton_recipes_core::RESERVED;
+use baton_recipes_core::wait_queue::keys::SEMAPHORES;
 use baton_recipes_core::wait_queue::lock::{READERS, strip_readers};
 use baton_recipes_core::wait_queue::semaphore;
 use smallvec::SmallVec;
@@ -60,6 +61,13 @@ struct Directory {
     /// The last revision that deleted a key older than all of `keys`, here or in the [`counterpart`]. Used only for diagnostics,
     /// and 0 after a restart.
     advanced_at: i64,
+    /// Number of `keys` that are [weighted](is_weighted).
+    weighted: usize,
+}
+
+/// Whether a key is in a semaphore's queue and does not count as exactly one permit.
+fn is_weighted(path: &[u8], name: &[u8]) -> bool {
+    path.starts_with(SEMAPHORES.as_bytes()) && semaphore::permits_of(name) != 1
 }
 
 impl PartialEq for Directory {
@@ -69,10 +77,13 @@ impl PartialEq for Directory {
 }
 
 impl Directory {
-    fn of(sorted: impl Iterator<Item = Created>) -> Self {
+    fn of(path: &[u8], sorted: impl Iterator<Item = Created>) -> Self {
+        let mut weighted = 0;
+        let counted = sorted.inspect(|key| weighted += usize::from(is_weighted(path, key.name())));
         Self {
-            keys: Sorted::of(sorted),
+            keys: Sorted::of(counted),
             advanced_at: 0,
+            weighted,
         }
     }
 
@@ -151,7 +162,8 @@ impl Listing {
     pub fn sorted(self) -> Directories {
         let sorted = self.0.into_iter().map(|(directory, mut keys)| {
             keys.sort_unstable();
-            (directory, Directory::of(keys.into_iter()))
+            let listed = Directory::of(&directory, keys.into_iter());
+            (directory, listed)
         });
         Directories(sorted.collect())
     }
@@ -165,13 +177,14 @@ impl Directories {
         };
         let created = Created::new(revision, name);
         match self.0.get_mut(directory) {
-            Some(Directory { keys, .. }) => {
+            Some(Directory { keys, weighted, .. }) => {
                 if let Err(place) = keys.search(created.key()) {
                     keys.insert(place, created);
+                    *weighted += usize::from(is_weighted(directory, name));
                 }
             }
             None => {
-                let one = Directory::of(std::iter::once(created));
+                let one = Directory::of(directory, std::iter::once(created));
                 self.0.insert(directory.into(), one);
             }
         }
@@ -189,6 +202,7 @@ impl Directories {
             return;
         };
         directory.keys.remove(slot);
+        directory.weighted -= usize::from(is_weighted(path, name));
         if slot != Slot::START {
             return;
         }
@@ -284,6 +298,11 @@ impl<'a> Covering<'a> {
             }
         }
         found
+    }
+
+    /// Whether any key of a semaphore's queue does not count as exactly one permit.
+    pub fn has_weighted(&self) -> bool {
+        self.within.clone().any(|(_, it)| it.weighted > 0)
     }
 
     /// Counts the keys created before `revision`.
@@ -524,6 +543,24 @@ mod tests {
             directories.add(permit.as_bytes(), n);
         }
         assert_eq!(directories.0.len(), 2);
+    }
+
+    #[test]
+    fn a_semaphore_is_weighted_only_while_a_key_wants_several_permits() {
+        let line = "baton.recipes/semaphore/s/line";
+        let queue = KeyRange::directory(line.as_bytes());
+        let [one, three] = [1, 3].map(|permits| format!("{line}/0/{permits}/1f"));
+        let (mut directories, mut listing) = (Directories::default(), Listing::default());
+        directories.add(one.as_bytes(), 1);
+        assert!(!directories.under(&queue).has_weighted());
+        directories.add(three.as_bytes(), 2);
+        listing.add(one.as_bytes(), 1);
+        listing.add(three.as_bytes(), 2);
+        for mut directories in [directories, listing.sorted()] {
+            assert!(directories.under(&queue).has_weighted());
+            directories.remove(three.as_bytes(), 2, 3);
+            assert!(!directories.under(&queue).has_weighted());
+        }
     }
 
     #[test]

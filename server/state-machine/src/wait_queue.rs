@@ -102,6 +102,10 @@ impl State {
 
     /// Sums the permits of the keys older than `revision` in a semaphore's queue. Stops once the sum exceeds `limit`.
     pub fn permits_ahead(&self, directory: &KeyRange, revision: i64, limit: u32) -> u64 {
+        let queue = self.index.directories().under(directory);
+        if !queue.has_weighted() {
+            return (queue.created_before(revision) as u64).min(u64::from(limit) + 1);
+        }
         let mut taken = 0;
         for key in self.created(directory, 0, revision - 1).flatten() {
             // The queue is a flat directory, so the name includes the permits.
