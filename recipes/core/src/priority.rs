@@ -6,6 +6,7 @@
 use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
+use baton_proto::log::QueueStep;
 
 use crate::job_queue::{Dir, split_key};
 use crate::wait_queue::keys::{session_lease, split_last};
@@ -48,6 +49,25 @@ impl Priority {
         Self::of_txn_in(txn, Scope::default()).unwrap_or(Self::Bulk)
     }
 
+    /// Classifies a queue step. A worker that claims no more jobs than it finishes adds no load, so its step is a release.
+    pub fn of_step(step: &QueueStep) -> Self {
+        let mut results = step.finish.iter().flat_map(|finish| &finish.results);
+        let own = step.claims.iter().filter(|claim| claim.waiter == 0);
+        let wanted: usize = own.map(|claim| claim.most as usize).sum();
+        let is_large = results.any(|result| result.key.len() + result.value.len() > SMALL_BYTES)
+            || step
+                .claims
+                .iter()
+                .any(|claim| claim.label.len() > SMALL_BYTES);
+        if is_large || !step.push.is_empty() {
+            Self::Bulk
+        } else if step.finish.is_empty() || wanted > step.finish.len() {
+            Self::Acquire
+        } else {
+            Self::Release
+        }
+    }
+
     fn of_txn_in(txn: &TxnRequest, outer: Scope<'_>) -> Option<Self> {
         let of_branch = |ops: &[RequestOp]| {
             let scope = Scope {
@@ -79,7 +99,8 @@ impl Priority {
             _ if !is_small => Self::Bulk,
             // A worker's results commit with its acknowledgement.
             _ if scope.ends_claim_in.is_some() => Self::Release,
-            Some((_, Dir::Claim | Dir::Attempt | Dir::Line)) => Self::Acquire,
+            // An operator must be able to pause a queue or change its policy under overload.
+            Some((_, Dir::Claim | Dir::Attempt | Dir::Line | Dir::Config)) => Self::Acquire,
             Some(_) => Self::Bulk,
             // A session's bookkeeping does not lower the priority of the transaction that it accompanies.
             None if session_lease(&put.key).is_some() => Self::Release,

@@ -33,6 +33,7 @@ impl LockTraffic {
         let is_acquisition = |op: &Op| match op {
             Op::Put(put) => Priority::of_put(put) == Priority::Acquire,
             Op::Txn(txn) => Priority::of_txn(txn) == Priority::Acquire,
+            Op::QueueStep(step) => step.claims.iter().any(|claim| claim.waiter == 0),
             _ => false,
         };
         if ops.any(is_acquisition) {

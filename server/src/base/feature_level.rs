@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 11;
+pub const LEVEL: u32 = 12;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -39,6 +39,8 @@ pub const WITH_DIVERGENCE_CHECKS: u32 = 10;
 pub const WITH_SERVER_KEYS: u32 = 10;
 /// First feature level that supports quotas and the storage reserve.
 pub const WITH_QUOTAS: u32 = 11;
+/// First feature level at which the state machine chooses the jobs to claim.
+pub const WITH_QUEUE_STEPS: u32 = 12;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -106,6 +108,7 @@ pub fn needed_by(op: &Op) -> u32 {
         }
         Op::EndLeases(_) => WITH_ENDED_LEASES,
         Op::SetQuota(_) | Op::RemoveQuota(_) => WITH_QUOTAS,
+        Op::QueueStep(_) => WITH_QUEUE_STEPS,
     }
 }
 

@@ -4,9 +4,9 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
     AddGuard, AssignToken, BeginStateHash, Caller, DataDiffers, EndLeases, Expire, GrantLease,
-    KeepHistory, Publish, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
+    KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
 };
-use baton_state_machine::Response;
+use baton_state_machine::{QueueStepOutcome, Response};
 
 /// The caller of a member's internal proposals, which bypass authorization.
 pub const INTERNAL_CALLER: Option<&Caller> = None;
@@ -60,6 +60,22 @@ macro_rules! without_answer {
             }
         }
     )*};
+}
+
+impl Proposal for QueueStep {
+    type Response = QueueStepOutcome;
+    const NAME: &'static str = "QueueStep";
+
+    fn into_op(self) -> Op {
+        Op::QueueStep(self)
+    }
+
+    fn response(answer: Response) -> Option<QueueStepOutcome> {
+        match answer {
+            Response::QueueStep(outcome) => Some(*outcome),
+            _ => None,
+        }
+    }
 }
 
 proposals! {

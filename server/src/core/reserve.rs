@@ -49,6 +49,7 @@ impl Core {
         let priority = match command.op.as_ref()? {
             Op::Put(put) => Priority::of_put(put),
             Op::Txn(txn) => Priority::of_txn(txn),
+            Op::QueueStep(step) => Priority::of_step(step),
             Op::LeaseGrant(_) | Op::GrantLease(_) => Priority::Acquire,
             _ => Priority::Bulk,
         };

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::changes::Change;
 use crate::quota_usage::QuotaExceeded;
-use crate::{Rev, RowChange, v2};
+use crate::{QueueStepOutcome, Rev, RowChange, v2};
 
 /// The outcome of one entry.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub struct Applied {
     pub revision: i64,
     /// Result for the proposer. An error means that nothing changed.
     pub outcome: Result<Response, ApplyError>,
-    /// The events of the revision, if the entry made one; a batch of expired leases may make several.
+    /// The events of the revision, if the entry made one; a batch of expired leases or a queue step may make several.
     pub events: Vec<Arc<RevisionEvents>>,
     /// For the lessor and the compactor.
     pub effects: Vec<Effect>,
@@ -61,6 +61,7 @@ pub enum Response {
     RoleGrantPermission(pb::AuthRoleGrantPermissionResponse),
     RoleRevokePermission(pb::AuthRoleRevokePermissionResponse),
     V2Change(Result<Arc<V2Event>, v2::Refusal>),
+    QueueStep(Box<QueueStepOutcome>),
     /// For commands whose proposer only waits for them to be applied.
     Done,
 }

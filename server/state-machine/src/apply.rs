@@ -60,8 +60,9 @@ impl State {
         }
         let answering = ResponseContext {
             archive,
-            // Every member stores the response to a retryable request.
-            is_awaited: is_awaited || named.is_some(),
+            // Every member stores the response to a retryable request, but not the payloads of a queue step.
+            is_awaited: is_awaited
+                || named.is_some() && !matches!(command.op, Some(Op::QueueStep(_))),
         };
         self.alarms.uses_reserve = command.uses_reserve;
         let outcome = self.run(term, command, answering, &mut changes);
@@ -95,6 +96,7 @@ impl State {
                 self.delete_range(caller, request, answering, changes)
             }
             Some(Op::Txn(request)) => self.txn(caller, request, answering, changes),
+            Some(Op::QueueStep(step)) => self.queue_step(caller, step, answering, changes),
             Some(Op::Compact(request)) => self.compact(request, changes),
             Some(Op::LeaseGrant(request)) => self.lease_grant(request, changes),
             Some(Op::LeaseRevoke(request)) => self.lease_revoke(request, changes),

@@ -16,7 +16,7 @@ use crate::{KeyRange, State, quotas, txn};
 const READ: usize = 512;
 
 /// Returns the cost of reading these keys, capped at `most`.
-fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, most: usize) -> usize {
+pub(crate) fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, most: usize) -> usize {
     let mut left = most;
     for key in keys {
         let takes = match key.lacks_value() {
@@ -39,6 +39,7 @@ impl State {
             Some(Op::Put(put)) => self.keys_read_by_put(put, most),
             Some(Op::DeleteRange(delete)) => self.keys_deleted(delete, most),
             Some(Op::Txn(txn)) => self.keys_visited_by_txn(txn, most),
+            Some(Op::QueueStep(step)) => self.keys_visited_by_step(step, most),
             Some(Op::LeaseRevoke(revoke)) => self.keys_of(revoke.id).min(most),
             Some(Op::Expire(expire)) => {
                 let keys: usize = expire.lease_ids.iter().map(|id| self.keys_of(*id)).sum();

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use baton_proto::log::stored_answer::Answer;
-use baton_proto::log::{Caller, Command, StoredAnswer};
+use baton_proto::log::{Caller, Command, QueueStepResult, StoredAnswer};
 use bytes::Bytes;
 use prost::Message;
 
@@ -22,6 +22,8 @@ const RESPONSES_MAX: usize = 100_000;
 const RESPONSE_BYTES_MAX: usize = 512;
 /// The size limit for calls, which may write many keys at once.
 const CALL_BYTES_MAX: usize = 4096;
+/// The size limit for queue steps, which list each duplicate of a push and each job that they finish.
+const STEP_BYTES_MAX: usize = 256 << 10;
 /// Maximum total size. Only the responses of calls can reach it.
 const BYTES_MAX: usize = RESPONSES_MAX * RESPONSE_BYTES_MAX;
 
@@ -59,7 +61,7 @@ impl RetryableRequest {
     }
 
     /// `asked` hashes the request. It is not used for calls, which carry their own hash.
-    fn by(caller: &Caller, asked: impl FnOnce() -> u32) -> Option<Self> {
+    pub fn by(caller: &Caller, asked: impl FnOnce() -> u32) -> Option<Self> {
         if caller.retry_id.is_empty() {
             return None;
         }
@@ -78,6 +80,10 @@ impl DedupTable {
         let number = self.numbers.get(retry_id)?;
         let place = usize::try_from(number - self.first).ok()?;
         StoredAnswer::decode(self.kept.get(place)?.clone()).ok()
+    }
+
+    pub fn contains(&self, retry_id: &Bytes) -> bool {
+        self.numbers.contains_key(retry_id)
     }
 
     /// Returns the stored result of a call, if the call took effect.
@@ -132,6 +138,13 @@ impl DedupTable {
             Response::Put(answer) => Some(Answer::Put(answer.clone())),
             Response::DeleteRange(answer) => Some(Answer::DeleteRange(answer.clone())),
             Response::Txn(answer) => Some(Answer::Txn(answer.clone())),
+            // A waiting call repeats its claim under one request ID until it gets a job.
+            Response::QueueStep(step)
+                if is_idle(&step.result) && request.note.as_ref().is_none_or(Bytes::is_empty) =>
+            {
+                return Vec::new();
+            }
+            Response::QueueStep(step) => Some(Answer::QueueStep(step.result.clone())),
             _ if is_call => None,
             _ => return Vec::new(),
         };
@@ -143,6 +156,7 @@ impl DedupTable {
             note: request.note,
         };
         let bytes_max = match is_call {
+            _ if matches!(response, Response::QueueStep(_)) => STEP_BYTES_MAX,
             true => CALL_BYTES_MAX,
             false => RESPONSE_BYTES_MAX,
         };
@@ -202,7 +216,15 @@ fn response(answer: Answer) -> Response {
         Answer::Put(answer) => Response::Put(answer),
         Answer::DeleteRange(answer) => Response::DeleteRange(answer),
         Answer::Txn(answer) => Response::Txn(answer),
+        Answer::QueueStep(result) => result.into(),
     }
+}
+
+/// Whether a queue step neither pushed, finished nor claimed jobs.
+fn is_idle(result: &QueueStepResult) -> bool {
+    (result.now, result.seed) == (0, 0)
+        && result.finished.is_empty()
+        && result.deliveries.is_empty()
 }
 
 #[cfg(test)]

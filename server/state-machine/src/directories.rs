@@ -224,6 +224,36 @@ impl Directories {
         })
     }
 
+    /// Returns the keys under `prefix`, which ends in `/`, ordered by directory and then by create revision. `start` is a key
+    /// under `prefix` and a create revision. It need not exist, and everything before it is skipped.
+    pub fn starting_at<'a>(
+        &'a self,
+        prefix: Vec<u8>,
+        start: Option<(&[u8], i64)>,
+    ) -> impl Iterator<Item = Listed<'a>> + use<'a> {
+        let start = start.and_then(|(key, revision)| Some((split(key)?, revision)));
+        let first = start.map_or(&prefix[..], |((path, _), _)| path);
+        let directories = self
+            .0
+            .range::<[u8], _>((Bound::Included(first), Bound::Unbounded));
+        let mut slot = match (start, directories.clone().next()) {
+            (Some(((path, name), revision)), Some((found, directory))) if **found == *path => {
+                let found = directory.keys.search(Created::new(revision, name).key());
+                found.unwrap_or_else(|slot| slot)
+            }
+            _ => Slot::START,
+        };
+        let within = directories.take_while(move |(path, _)| path.starts_with(&prefix));
+        within.flat_map(move |(path, Directory { keys, .. })| {
+            let from = std::mem::replace(&mut slot, Slot::START);
+            keys.between(from, keys.end()).map(|key| Listed {
+                directory: path,
+                name: key.name(),
+                create_revision: key.revision(),
+            })
+        })
+    }
+
     /// Returns the directories that make up `range`, or `None` if it covers a partial directory.
     pub fn covering<'a>(&'a self, range: &'a KeyRange) -> Option<Covering<'a>> {
         let covering = range.is_directory().then(|| self.under(range));

@@ -80,7 +80,7 @@ impl Size {
 }
 
 /// Merges two sorted sequences that have no key in common.
-fn merged<T>(
+pub(crate) fn merged<T>(
     one: impl Iterator<Item = T>,
     other: impl Iterator<Item = T>,
     is_before: impl Fn(&T, &T) -> bool,
@@ -239,6 +239,12 @@ impl Index {
     /// The live keys of `range`.
     pub fn live<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a KeyEntry> + use<'a> {
         self.live_after(range, None)
+    }
+
+    /// The live keys from `key` on.
+    pub fn live_from<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a KeyEntry> + use<'a> {
+        self.live
+            .between(start(&self.live, Bound::Included(key)), self.live.end())
     }
 
     /// The live keys of the part of `range` above `after`.

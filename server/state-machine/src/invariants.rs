@@ -72,6 +72,7 @@ impl State {
             ));
         }
         self.v2.check()?;
+        self.queue_cursors.check(&self.index)?;
         match attached.first_key_value() {
             Some((id, keys)) => Err(format!(
                 "{keys:?} are attached to lease {id}, which does not exist"

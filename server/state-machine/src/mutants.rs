@@ -5,6 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use baton_proto::etcdserverpb::RequestOp;
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_recipes_core::job_queue::{Dir, Keys};
+use baton_recipes_core::txn;
 use bytes::Bytes;
 
 macro_rules! mutants {
@@ -124,6 +128,14 @@ mutants! {
     /// A batch acknowledgement does not report the jobs that other workers have since claimed. Two workers believe that they
     /// completed the same job.
     LostUnsaid = "lost-unsaid",
+    /// A new leader takes the latest tick of each schedule for one that is still due. That tick pushes a second job.
+    TickRepeated = "tick-repeated",
+    /// Queue steps ignore the maximum attempts of a queue's policy. A failing job is retried forever.
+    AttemptsIgnored = "attempts-ignored",
+    /// Queue steps ignore that a queue is paused. Workers keep receiving jobs.
+    PauseIgnored = "pause-ignored",
+    /// Queue steps ignore the concurrency limit of a queue's policy. More jobs run at once than it allows.
+    ConcurrencyIgnored = "concurrency-ignored",
     /// A membership change is based on a stale membership. Of two concurrent changes, the second undoes the first.
     MembersOvertaken = "members-overtaken",
     /// A removed member is neither notified nor rejected. It keeps voting and serving.
@@ -194,5 +206,23 @@ pub(crate) fn revoke_unordered(keys: &BTreeSet<Bytes>, delete: impl FnMut(Bytes)
     if planted(Mutant::UnorderedRevoke) {
         let unordered: std::collections::HashSet<_> = keys.iter().cloned().collect();
         unordered.into_iter().for_each(delete);
+    }
+}
+
+/// For [`Mutant::GroupFree`]: gives an entry to each job that `ops` push as blocked.
+pub(crate) fn free_groups(keys: &Keys, ops: &mut [RequestOp]) {
+    for op in ops {
+        if let Some(Request::RequestTxn(push)) = &mut op.request
+            && let [body, member, ..] = &push.success[..]
+            && let (Some(Request::RequestPut(body)), Some(Request::RequestPut(member))) =
+                (&body.request, &member.request)
+            && let (Some(id), Some(_)) = (
+                keys.id(Dir::Body, &body.key),
+                keys.tail(Dir::Group, &member.key),
+            )
+        {
+            let entry = txn::put(&keys.key(Dir::Item, id), member.value.clone(), 0);
+            push.success.push(entry);
+        }
     }
 }

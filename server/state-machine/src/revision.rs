@@ -161,6 +161,9 @@ impl<'a> NextRevision<'a> {
         for event in &self.events {
             self.state.quotas.record(event);
         }
+        self.state
+            .queue_cursors
+            .record(&self.state.index, &self.events);
         if self.repeats {
             self.settle_previous();
         }

@@ -14,6 +14,7 @@ use crate::holds::Holds;
 use crate::index::{Index, Size};
 use crate::lease::LeaseTable;
 use crate::members::Members;
+use crate::queue::Cursors;
 use crate::quotas::Quotas;
 use crate::{ApplyError, Lease, Remembered, v2};
 
@@ -34,6 +35,7 @@ pub struct State {
     pub(crate) holds: Holds,
     pub(crate) answers: DedupTable,
     pub(crate) v2: v2::Tree,
+    pub(crate) queue_cursors: Cursors,
 }
 
 impl Default for State {
@@ -58,6 +60,7 @@ impl State {
             holds: Holds::default(),
             answers: DedupTable::default(),
             v2: v2::Tree::default(),
+            queue_cursors: Cursors::default(),
         }
     }
 

@@ -9,9 +9,10 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use bytes::Bytes;
 
-use super::finish::HeldJob;
+use super::finish::{Disposition, HeldJob};
 use super::job::JobMetadata;
 use super::keys::{Dir, Keys};
+use super::stored_policy::Policy;
 use crate::txn::response::pairs;
 use crate::txn::{delete, get, if_created, nested, op, put, when};
 
@@ -155,23 +156,21 @@ pub struct Claimed {
 
 impl Claimed {
     /// Returns the metadata to dead-letter the job with, if it had used up `max_attempts` before this claim.
-    /// That happens when the last worker died without reporting a failure.
     pub fn exhausted(&self, max_attempts: Option<u32>, now: u64) -> Option<JobMetadata> {
-        let (metadata, previous) = (&self.job.metadata, self.job.attempt - 1);
-        if previous < max_attempts? {
-            return None;
+        let policy = Policy {
+            attempts: max_attempts,
+            ..Policy::default()
+        };
+        match self.overdue(&policy, now, 0)? {
+            Disposition::Dead(metadata) => Some(metadata),
+            _ => None,
         }
-        let who = match &*String::from_utf8_lossy(&self.last_worker) {
-            "" => String::new(),
-            last => format!(", the last of them {last}"),
-        };
-        let reason = match (previous.saturating_sub(metadata.failures), &metadata.error) {
-            (0, Some(error)) => error.clone(),
-            (count, _) => {
-                format!("{count} workers in a row died with it or lost their session{who}")
-            }
-        };
-        Some(metadata.failed(previous, &reason).died_at(now))
+    }
+
+    /// Returns what to do with the job instead of delivering it, if anything. See [`HeldJob::overdue`].
+    pub fn overdue(&self, policy: &Policy, now: u64, random: u64) -> Option<Disposition> {
+        self.job
+            .overdue(policy, || self.last_worker.clone(), now, random)
     }
 
     /// Returns the job's `baton.v1` form.

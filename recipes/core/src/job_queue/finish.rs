@@ -9,6 +9,7 @@ use super::id;
 use super::job::JobMetadata;
 use super::keys::{Dir, Keys};
 use super::policy::BATCH_MAX;
+use super::stored_policy::Policy;
 use crate::txn::response::pairs;
 use crate::txn::{delete, if_created, nested, over, put, range, when};
 
@@ -61,6 +62,48 @@ impl HeldJob {
     /// Whether a failure of this attempt dead-letters the job.
     pub fn is_last_attempt(&self, max_attempts: Option<u32>) -> bool {
         max_attempts.is_some_and(|max| self.attempt >= max)
+    }
+
+    /// Returns what to do with a newly claimed job instead of delivering it, because earlier workers abandoned it.
+    ///
+    /// A job that has used up its attempts is dead-lettered. A job that was abandoned on its first attempt is delivered at once,
+    /// because the job is rarely at fault. After any later abandoned attempt it backs off, so that a job that crashes its workers
+    /// cannot block the queue.
+    pub fn overdue(
+        &self,
+        policy: &Policy,
+        last_worker: impl FnOnce() -> Bytes,
+        now: u64,
+        random: u64,
+    ) -> Option<Disposition> {
+        let (previous, abandoned) = (self.attempt - 1, self.abandoned());
+        let is_exhausted = policy.attempts.is_some_and(|max| previous >= max);
+        if !is_exhausted && (abandoned == 0 || previous < 2) {
+            return None;
+        }
+        let reason = match (abandoned, &self.metadata.error) {
+            (0, Some(error)) => error.clone(),
+            _ => {
+                let who = match &*String::from_utf8_lossy(&last_worker()) {
+                    "" => String::new(),
+                    last => format!(", the last of them {last}"),
+                };
+                format!("{abandoned} workers in a row died with it or lost their session{who}")
+            }
+        };
+        let metadata = self.metadata.failed(previous, &reason);
+        Some(match is_exhausted {
+            true => Disposition::Dead(metadata.died_at(now)),
+            false => Disposition::Retry(
+                now.saturating_add(policy.retry_ms(previous, random)),
+                metadata,
+            ),
+        })
+    }
+
+    /// Number of attempts since the last failure that ended without an outcome.
+    pub(super) fn abandoned(&self) -> u32 {
+        (self.attempt - 1).saturating_sub(self.metadata.failures)
     }
 
     /// Fails this attempt and retries the job at `due`.
@@ -177,6 +220,16 @@ impl Finish {
         claim.is_none_or(|claim| claim.create_revision != self.job.token)
     }
 
+    /// The condition under which the recorded successor is still accurate, if the job leaves a group.
+    pub(super) fn successor_unchanged(&self) -> Option<Compare> {
+        Some(self.successor.as_ref()?.unchanged.clone())
+    }
+
+    /// Returns the job's operations, for a caller that has checked its claim.
+    pub(super) fn unguarded_ops(&self, keys: &Keys) -> Vec<RequestOp> {
+        self.ops(keys, &keys.key(Dir::Claim, &self.job.id), Shape::Server)
+    }
+
     fn ops(&self, keys: &Keys, claim: &Bytes, shape: Shape) -> Vec<RequestOp> {
         let (job, id) = (&self.job, self.job.id.as_str());
         let key = |dir| keys.key(dir, id);
@@ -258,8 +311,7 @@ pub fn finish(keys: &Keys, jobs: &[Finish], shape: Shape) -> TxnRequest {
             ..RangeRequest::default()
         }));
     }
-    let successors = jobs.iter().filter_map(|job| job.successor.as_ref());
     txn.compare
-        .extend(successors.map(|successor| successor.unchanged.clone()));
+        .extend(jobs.iter().filter_map(Finish::successor_unchanged));
     txn
 }

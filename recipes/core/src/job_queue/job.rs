@@ -7,11 +7,8 @@ use baton_proto::v1::job::Content;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::policy::DEFAULT_PRIORITY;
+use super::policy::{DEFAULT_PRIORITY, ERROR_MAX};
 use crate::name::check_segment;
-
-/// Maximum characters of a stored failure reason, so that an entry always fits into the request that moves it.
-const ERROR_MAX: usize = 1000;
 
 /// A job to push.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,12 +156,14 @@ impl JobMetadata {
             Err(_) => Content::Data(payload),
         };
         pb::Job {
+            enqueued_ms: super::id::enqueued_ms(&id).unwrap_or_default(),
             id,
             content: Some(content),
             fencing_token: 0,
             attempt: self.failures,
             last_error: self.error.unwrap_or_default(),
             group: self.group.unwrap_or_default(),
+            key: self.key.unwrap_or_default(),
         }
     }
 }

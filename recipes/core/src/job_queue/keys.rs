@@ -38,10 +38,14 @@ pub enum Dir {
     Attempt,
     /// `line/<lease>`: the wait queue of idle workers.
     Line,
+    /// `config/policy` and `config/paused`: the queue's settings.
+    Config,
+    /// `schedule/...`: the schedules that push to the queue.
+    Schedule,
 }
 
 impl Dir {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 12] = [
         Self::Job,
         Self::Body,
         Self::Item,
@@ -52,6 +56,8 @@ impl Dir {
         Self::Claim,
         Self::Attempt,
         Self::Line,
+        Self::Config,
+        Self::Schedule,
     ];
 
     fn name(self) -> &'static str {
@@ -66,12 +72,14 @@ impl Dir {
             Self::Claim => "claim",
             Self::Attempt => "attempt",
             Self::Line => "line",
+            Self::Config => "config",
+            Self::Schedule => "schedule",
         }
     }
 }
 
 /// Returns the name of the queue and the directory that `key` is in.
-pub(crate) fn split_key(key: &[u8]) -> Option<(&[u8], Dir)> {
+pub fn split_key(key: &[u8]) -> Option<(&[u8], Dir)> {
     let mut segments = key
         .strip_prefix(PREFIX.as_bytes())?
         .split(|byte| *byte == b'/');
@@ -112,6 +120,21 @@ impl Keys {
     /// Name of the wait queue of idle workers.
     pub fn line(&self) -> String {
         [self.root(), Dir::Line.name()].concat()
+    }
+
+    /// The key of the queue's [`Policy`](super::Policy).
+    pub fn policy(&self) -> Bytes {
+        self.key(Dir::Config, "policy")
+    }
+
+    /// The key that exists while the queue is paused.
+    pub fn paused(&self) -> Bytes {
+        self.key(Dir::Config, "paused")
+    }
+
+    /// Returns the key that marks a job as the latest of a schedule. Removing the job without an acknowledgement must delete it.
+    pub fn schedule_marker(&self, id: &str) -> Bytes {
+        self.key(Dir::Schedule, &["job/", id].concat())
     }
 
     /// Returns the key `<dir>/<tail>` as text.

@@ -9,6 +9,12 @@ pub const BATCH_MAX: usize = 60;
 /// Priority of a job that specifies none. It leaves room in both directions.
 pub const DEFAULT_PRIORITY: u16 = 1000;
 
+/// Maximum characters of a stored failure reason, so that an entry always fits into the request that moves it.
+pub const ERROR_MAX: usize = 1000;
+
+/// Variation of the retry backoff in either direction, unless a policy sets it.
+pub const DEFAULT_JITTER_PERCENT: u32 = 25;
+
 /// Exponential retry backoff with jitter.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
@@ -28,11 +34,18 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// Returns the delay after attempt number `attempt`. Jitter of ±25% keeps jobs that failed together from retrying together.
+    /// Returns the delay after attempt number `attempt`. Jitter keeps jobs that failed together from retrying together.
     pub fn delay(self, attempt: u32, random: u64) -> Duration {
+        self.delay_with_jitter(attempt, DEFAULT_JITTER_PERCENT, random)
+    }
+
+    /// Like [`delay`](Self::delay), with a jitter of up to `percent` in either direction.
+    pub fn delay_with_jitter(self, attempt: u32, percent: u32, random: u64) -> Duration {
         assert!(attempt > 0, "attempts are numbered from 1");
         let doubled = self.first.saturating_mul(1 << (attempt - 1).min(30));
-        let jitter = 768 + (random % 512) as u32;
+        // In 1024ths of the delay.
+        let spread = percent.min(100) * 1024 / 100;
+        let jitter = 1024 - spread + (random % u64::from(2 * spread).max(1)) as u32;
         doubled.min(self.max).saturating_mul(jitter) / 1024
     }
 }

@@ -4,8 +4,9 @@ use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use baton_proto::log::command::Op;
-use baton_proto::log::{Caller, Command};
-use baton_recipes_core::wait_queue;
+use baton_proto::log::{Caller, Command, QueueStep};
+use baton_recipes_core::job_queue::step::{Planner, push_op};
+use baton_recipes_core::{txn, wait_queue};
 use bytes::Bytes;
 
 use super::grants::{Access, Rights};
@@ -39,8 +40,15 @@ impl State {
         }
         let user = command.caller.as_ref().map(|caller| caller.user.clone());
         leases.writer = user.map(|user| (user, auth.revision(), rights.has_recipe_rules()));
+        if let Some(Op::QueueStep(step)) = &command.op
+            && step.claims.iter().any(|claim| claim.waiter != 0)
+        {
+            // A handoff attaches keys that the caller may be unable to write, which must invalidate the lease's cached writer.
+            leases.writer = None;
+        }
         let leases = &mut |lease| may_write_all(&rights, leases, lease);
         match &command.op {
+            Some(Op::QueueStep(step)) => may_step(&rights, leases, index, step),
             Some(Op::Put(put)) => may_put(&rights, leases, put),
             Some(Op::DeleteRange(delete)) => may_delete(&rights, leases, index, delete),
             Some(Op::Txn(txn)) => may_run(&rights, leases, index, txn),
@@ -166,6 +174,45 @@ fn may_run(
         Some(Request::RequestTxn(nested)) => may_run(rights, leases, index, nested),
         None => Ok(()),
     })
+}
+
+/// Checks a queue step. A push needs the permissions of its transaction, and a worker needs the whole queue. A handoff needs none,
+/// because the waiter was authorized when it joined the wait queue.
+fn may_step(
+    rights: &Rights<'_>,
+    leases: LeaseCheck<'_>,
+    index: &Index,
+    step: &QueueStep,
+) -> Result<(), ApplyError> {
+    let planner = Planner::new(step).map_err(|_| ApplyError::Malformed)?;
+    let keys = planner.keys();
+    let queue = KeyRange::directory(keys.root().trim_end_matches('/').as_bytes());
+    let mut own = step.claims.iter().filter(|claim| claim.waiter == 0);
+    let is_worker = step.push.is_empty() || own.clone().next().is_some();
+    let [read, write] = [Access::Read, Access::Write].map(|access| rights.check(access, &queue));
+    if is_worker {
+        read.and(write)?;
+    } else if read.is_err() || write.is_err() {
+        if step.capacity > 0 {
+            read?;
+        }
+        for job in 0..step.push.len() {
+            may_run(
+                rights,
+                leases,
+                index,
+                &txn::when(Vec::new(), vec![push_op(keys, step, job)]),
+            )?;
+        }
+    }
+    for result in step.finish.iter().flat_map(|finish| &finish.results) {
+        let put = PutRequest {
+            key: result.key.clone(),
+            ..PutRequest::default()
+        };
+        may_put(rights, leases, &put)?;
+    }
+    own.try_for_each(|claim| leases(claim.lease))
 }
 
 fn may_compare(

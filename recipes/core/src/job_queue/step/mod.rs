@@ -1,0 +1,255 @@
+//! The planner of a [`QueueStep`], which pushes or finishes jobs and then claims jobs.
+//!
+//! A step is a sequence of transactions, each planned from the state that the previous one left. The state machine runs them all
+//! within one log entry. In a cluster that cannot apply such entries yet, the proposer plans from its own state and proposes each
+//! transaction with conditions.
+//!
+//! **Every member runs this code when it applies an entry.** A change to the operations or the result of a plan therefore needs a
+//! new feature level. That includes the rules that the planner shares with portable clients: keys, ids, metadata, policy and
+//! backoff. A golden test in the state machine pins them.
+
+mod claim;
+mod finish;
+mod push;
+mod view;
+
+use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{QueueClaim, QueueDelivery, QueueStep, QueueStepResult};
+
+pub use claim::{Outlook, PROMOTE_MAX, delivered, outlook};
+pub use push::{push_op, pushed};
+pub use view::{View, len};
+
+use super::keys::Keys;
+use super::{Policy, id};
+
+/// A step that no correct proposer builds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid queue step: {0}")]
+pub struct InvalidStep(&'static str);
+
+/// The parts of a step, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    /// Push the jobs from this index on.
+    Push(usize),
+    Finish,
+    Promote,
+    /// Serve the claim with this index.
+    Claim(usize),
+    #[default]
+    Done,
+}
+
+/// The next transaction of a step.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The transaction. It has no operations if this part of the step has nothing to write.
+    pub txn: TxnRequest,
+    /// Positions in `txn.success` at which a new revision must begin. Always empty for a [guarded](Planner::guarded) planner.
+    pub breaks: Vec<usize>,
+    /// This plan's part of the result, without fencing tokens.
+    result: QueueStepResult,
+    next: Phase,
+}
+
+/// The progress of one step.
+#[derive(Debug)]
+pub struct Planner<'a> {
+    step: &'a QueueStep,
+    keys: Keys,
+    is_guarded: bool,
+    skip: usize,
+    phase: Phase,
+    result: QueueStepResult,
+}
+
+impl<'a> Planner<'a> {
+    /// Returns a planner for a caller that runs each plan before the state can change.
+    ///
+    /// # Errors
+    /// The step is invalid.
+    pub fn new(step: &'a QueueStep) -> Result<Self, InvalidStep> {
+        let keys = Keys::new(&step.queue).map_err(|_| InvalidStep("the queue name is invalid"))?;
+        validate(step)?;
+        let phase = match (step.push.is_empty(), step.finish.is_empty()) {
+            (false, false) => return Err(InvalidStep("it both pushes and finishes jobs")),
+            (false, true) => Phase::Push(0),
+            (true, false) => Phase::Finish,
+            (true, true) => Phase::Promote,
+        };
+        Ok(Self {
+            step,
+            keys,
+            is_guarded: false,
+            skip: 0,
+            phase,
+            result: QueueStepResult::default(),
+        })
+    }
+
+    /// Returns a planner whose transactions fail if the jobs that they affect have changed since they were planned. Limits on the
+    /// queue as a whole are not guarded, so concurrent steps can exceed them.
+    ///
+    /// # Errors
+    /// The step is invalid.
+    pub fn guarded(step: &'a QueueStep) -> Result<Self, InvalidStep> {
+        Ok(Self {
+            is_guarded: true,
+            ..Self::new(step)?
+        })
+    }
+
+    /// Makes claims skip up to `jobs` available jobs, to avoid conflicts with concurrent guarded steps.
+    pub fn skip(&mut self, jobs: usize) {
+        self.skip = jobs;
+    }
+
+    /// The keys of the step's queue.
+    pub fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// The claim that the next plan serves, if any.
+    pub fn claim(&self) -> Option<&'a QueueClaim> {
+        match self.phase {
+            Phase::Claim(index) => self.step.claims.get(index),
+            _ => None,
+        }
+    }
+
+    /// Moves on without serving the current [claim](Self::claim).
+    pub fn skip_claim(&mut self) {
+        if let Phase::Claim(index) = &mut self.phase {
+            *index += 1;
+        }
+    }
+
+    /// The deliveries so far.
+    pub fn deliveries(&self) -> &[QueueDelivery] {
+        &self.result.deliveries
+    }
+
+    /// Plans the next transaction, or returns `None` if the step is complete.
+    pub fn plan(&self, view: &impl View) -> Option<Plan> {
+        match self.phase {
+            Phase::Push(from) => Some(self.plan_push(view, from)),
+            Phase::Finish => Some(self.plan_finish(view)),
+            Phase::Promote if self.step.claims.is_empty() => None,
+            Phase::Promote => Some(self.plan_promotion(view)),
+            Phase::Claim(index) => Some(self.plan_claim(view, self.step.claims.get(index)?, index)),
+            Phase::Done => None,
+        }
+    }
+
+    /// Returns the result of the step so far if `plan` commits. Its new claims have the fencing token 0.
+    pub fn preview(&self, plan: &Plan) -> QueueStepResult {
+        let mut result = self.result.clone();
+        merge(&mut result, plan.result.clone());
+        result
+    }
+
+    /// Records that `plan` has committed at `revision`.
+    pub fn advance(&mut self, mut plan: Plan, revision: i64) {
+        for delivery in &mut plan.result.deliveries {
+            delivery.fencing_token = revision;
+        }
+        if self.phase == Phase::Finish && !plan.txn.success.is_empty() {
+            plan.result.finished_at = revision;
+        }
+        merge(&mut self.result, plan.result);
+        self.phase = plan.next;
+    }
+
+    /// Returns the result of the plans that have committed.
+    pub fn into_result(self) -> QueueStepResult {
+        self.result
+    }
+
+    /// Returns the random number for the job at `index` of a plan (`SplitMix64`).
+    fn random(&self, index: usize) -> u64 {
+        let offset = (index as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.step.seed.wrapping_add(offset);
+        mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ mixed >> 31
+    }
+}
+
+fn validate(step: &QueueStep) -> Result<(), InvalidStep> {
+    let mut results = step.finish.iter().flat_map(|finish| &finish.results);
+    let broken = if step.push.len() > id::INDEX_LIMIT {
+        "it pushes too many jobs"
+    } else if !step.push.iter().all(push::is_valid) {
+        "a job to push is invalid"
+    } else if results.any(|result| result.key.is_empty()) {
+        "a result has no key"
+    } else if step.claims.iter().any(|claim| claim.lease == 0) {
+        "a claim has no lease"
+    } else {
+        return Ok(());
+    };
+    Err(InvalidStep(broken))
+}
+
+fn merge(result: &mut QueueStepResult, part: QueueStepResult) {
+    // No `..`, so that a field added to the message must be handled here.
+    let QueueStepResult {
+        now,
+        seed,
+        is_full,
+        duplicates,
+        finished,
+        deliveries,
+        is_incomplete,
+        finished_at,
+    } = part;
+    if (now, seed) != (0, 0) {
+        (result.now, result.seed) = (now, seed);
+    }
+    result.finished_at = result.finished_at.max(finished_at);
+    result.is_full |= is_full;
+    result.is_incomplete |= is_incomplete;
+    append(&mut result.duplicates, duplicates);
+    append(&mut result.finished, finished);
+    append(&mut result.deliveries, deliveries);
+}
+
+/// Like `extend`, but reuses the allocation of `more` if `list` is empty, as it usually is.
+fn append<T>(list: &mut Vec<T>, more: Vec<T>) {
+    match list.is_empty() {
+        true => *list = more,
+        false => list.extend(more),
+    }
+}
+
+/// Returns the queue's policy with a call's limit on attempts, where 0 means none.
+fn with_attempts(view: &impl View, attempts: u32) -> Policy {
+    view.policy().with_overrides(Policy {
+        attempts: (attempts > 0).then_some(attempts),
+        ..Policy::default()
+    })
+}
+
+/// Estimates the bytes that a step adds to the store, given the overhead of one key-value pair.
+pub fn stored_bytes(step: &QueueStep, pair_overhead: u64) -> u64 {
+    /// Length of a job's key without the queue's name, rounded up.
+    const KEY_BYTES: usize = 64;
+    let pair = |bytes: usize| pair_overhead + (KEY_BYTES + step.queue.len() + bytes) as u64;
+    let pushes = step.push.iter().map(|job| {
+        let metadata = job.group.len() + job.key.len();
+        let is_plain = metadata == 0 && job.due == 0;
+        pair(job.payload.len()) + if is_plain { 0 } else { 2 * pair(metadata) }
+    });
+    let results = step.finish.iter().flat_map(|finish| &finish.results);
+    let results = results.map(|result| pair(result.key.len() + result.value.len()));
+    let failures = step
+        .finish
+        .iter()
+        .filter(|finish| finish.action() == Action::Fail);
+    let failures = failures.map(|finish| pair(finish.reason.len()));
+    let claims = step.claims.iter().filter(|claim| claim.waiter == 0);
+    let claims = claims.map(|claim| 2 * pair(claim.label.len()));
+    pushes.chain(results).chain(failures).chain(claims).sum()
+}

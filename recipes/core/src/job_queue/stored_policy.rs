@@ -1,0 +1,174 @@
+//! The policy that is stored with a queue: its fields, their validation, its stored form and its `baton.v1` form.
+
+use std::time::Duration;
+
+use baton_proto::v1 as pb;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::policy::{Backoff, DEFAULT_JITTER_PERCENT};
+
+/// Defines [`Policy`] and everything that treats all of its fields alike.
+macro_rules! policy {
+    ($($(#[doc = $doc:literal])+ $field:ident: $type:ty,)+) => {
+        /// The settings of a queue, or the options of one call. `None` means the default.
+        ///
+        /// It is stored as JSON, so field names are part of the stored format.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default)]
+        pub struct Policy {
+            $(
+                $(#[doc = $doc])+
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $field: Option<$type>,
+            )+
+        }
+
+        impl Policy {
+            /// Names of the fields.
+            pub const FIELDS: &[&str] = &[$(stringify!($field)),+];
+
+            /// Takes each field from `self` if it is set, and otherwise from `other`.
+            fn or(self, other: Self) -> Self {
+                Self { $($field: self.$field.or(other.$field),)+ }
+            }
+
+            fn unset(&mut self, field: &str) -> Result<(), InvalidPolicy> {
+                match field {
+                    $(stringify!($field) => self.$field = None,)+
+                    _ => return Err(InvalidPolicy::UnknownField(field.to_owned())),
+                }
+                Ok(())
+            }
+        }
+
+        impl From<pb::QueuePolicy> for Policy {
+            fn from(pb::QueuePolicy { $($field),+ }: pb::QueuePolicy) -> Self {
+                Self { $($field),+ }
+            }
+        }
+
+        impl From<Policy> for pb::QueuePolicy {
+            fn from(Policy { $($field),+ }: Policy) -> Self {
+                Self { $($field),+ }
+            }
+        }
+    };
+}
+
+policy! {
+    /// Maximum attempts per job, after which the job is dead-lettered.
+    attempts: u32,
+    /// Retry backoff after the first attempt, in milliseconds.
+    backoff_ms: u64,
+    /// Maximum retry backoff before jitter, in milliseconds.
+    backoff_max_ms: u64,
+    /// Random variation of the backoff in either direction.
+    jitter_percent: u32,
+    /// Visibility timeout, in milliseconds.
+    time_limit_ms: u32,
+    /// Maximum number of jobs that are not dead.
+    capacity: u64,
+    /// How long a dead job is kept, in milliseconds.
+    dead_retention_ms: u64,
+    /// Maximum number of claimed jobs.
+    concurrency: u32,
+}
+
+/// The rule that a policy breaks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidPolicy {
+    /// A limit is 0, which elsewhere in the API means "no limit".
+    #[error("invalid queue policy: {0} is 0, but must be at least 1; unset it to remove the limit")]
+    Zero(&'static str),
+    /// The jitter exceeds 100 percent.
+    #[error("invalid queue policy: jitter_percent is {0}, but must be at most 100")]
+    Jitter(u32),
+    /// The first backoff exceeds the maximum.
+    #[error("invalid queue policy: backoff_ms is {0}, but must not exceed backoff_max_ms ({1})")]
+    BackoffAboveMax(u64, u64),
+    /// A field to unset does not exist.
+    #[error("unknown queue policy field {0:?}; the fields are {fields}", fields = Policy::FIELDS.join(", "))]
+    UnknownField(String),
+}
+
+impl Policy {
+    /// Checks the range of each field.
+    ///
+    /// # Errors
+    /// The policy is invalid.
+    pub fn validate(&self) -> Result<(), InvalidPolicy> {
+        let limits = [
+            ("attempts", self.attempts.map(u64::from)),
+            ("time_limit_ms", self.time_limit_ms.map(u64::from)),
+            ("capacity", self.capacity),
+            ("dead_retention_ms", self.dead_retention_ms),
+            ("concurrency", self.concurrency.map(u64::from)),
+        ];
+        if let Some((field, _)) = limits.into_iter().find(|(_, limit)| *limit == Some(0)) {
+            return Err(InvalidPolicy::Zero(field));
+        }
+        if let Some(percent) = self.jitter_percent.filter(|percent| *percent > 100) {
+            return Err(InvalidPolicy::Jitter(percent));
+        }
+        match self.backoff_ms.zip(self.backoff_max_ms) {
+            Some((first, max)) if first > max => Err(InvalidPolicy::BackoffAboveMax(first, max)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the stored form.
+    pub fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).unwrap_or_default().into()
+    }
+
+    /// Parses the stored form. An invalid policy counts as empty, so that jobs are still delivered.
+    pub fn decode(value: &[u8]) -> Self {
+        let policy = serde_json::from_slice::<Self>(value).ok();
+        policy
+            .filter(|it| it.validate().is_ok())
+            .unwrap_or_default()
+    }
+
+    /// Restores all fields (`reset`) or those in `unset` to their default, and then applies the fields that are set in `changes`.
+    ///
+    /// # Errors
+    /// `unset` names an unknown field, or the resulting policy is invalid.
+    pub fn updated(
+        self,
+        changes: Self,
+        unset: &[String],
+        reset: bool,
+    ) -> Result<Self, InvalidPolicy> {
+        let mut kept = if reset { Self::default() } else { self };
+        unset.iter().try_for_each(|field| kept.unset(field))?;
+        let updated = changes.or(kept);
+        updated.validate().map(|()| updated)
+    }
+
+    /// Combines the stored policy with the options of a call. The call's options win, but cannot raise the limits that protect
+    /// the queue as a whole.
+    #[must_use]
+    pub fn with_overrides(self, call: Self) -> Self {
+        Self {
+            capacity: self.capacity.into_iter().chain(call.capacity).min(),
+            concurrency: self.concurrency.into_iter().chain(call.concurrency).min(),
+            ..call.or(self)
+        }
+    }
+
+    /// Returns the backoff after attempt number `attempt`. The default maximum does not shorten a longer first backoff.
+    pub fn retry_delay(&self, attempt: u32, random: u64) -> Duration {
+        let default = Backoff::default();
+        let first = self.backoff_ms.map_or(default.first, Duration::from_millis);
+        let max = self.backoff_max_ms.map(Duration::from_millis);
+        let max = max.unwrap_or(default.max.max(first));
+        let jitter = self.jitter_percent.unwrap_or(DEFAULT_JITTER_PERCENT);
+        Backoff { first, max }.delay_with_jitter(attempt, jitter, random)
+    }
+
+    /// Like [`retry_delay`](Self::retry_delay), in milliseconds.
+    pub fn retry_ms(&self, attempt: u32, random: u64) -> u64 {
+        u64::try_from(self.retry_delay(attempt, random).as_millis()).unwrap_or(u64::MAX)
+    }
+}

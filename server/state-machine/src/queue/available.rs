@@ -1,0 +1,239 @@
+//! Finds a queue's available jobs in delivery order, without revisiting claimed ones.
+//!
+//! The directory index lists the entries of each priority by create revision, but a claimed job keeps its entry. A scan from the
+//! start would pass over every outstanding claim, so a busy queue has a [`Cursor`] from which the scan resumes.
+//!
+//! Cursors are a cache. They are neither stored nor replicated, and a lookup returns the same jobs with or without one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use baton_recipes_core::job_queue::{Candidate, Dir, Keys, id, split_key};
+
+use super::view::range;
+use crate::index::{Index, merged};
+use crate::{Event, EventKind, KeyRange};
+
+/// Number of claimed jobs at the head of a queue from which a cursor pays off.
+const CLAIMED_MIN: usize = 4;
+
+/// Maximum size of [`Cursor::behind`]. Beyond it the cursor moves back, so claims are rescanned at most once per this many jobs.
+const BEHIND_MAX: usize = if cfg!(test) { 4 } else { 1024 };
+
+/// A job's entry. The fields are in the order that defines delivery.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    priority: u32,
+    create_revision: i64,
+    id: String,
+    is_plain: bool,
+}
+
+impl Position {
+    fn new(dir: Dir, id: String, create_revision: i64) -> Option<Self> {
+        Some(Self {
+            priority: id::priority(&id)?,
+            create_revision,
+            id,
+            is_plain: dir == Dir::Job,
+        })
+    }
+
+    fn dir(&self) -> Dir {
+        if self.is_plain { Dir::Job } else { Dir::Item }
+    }
+
+    fn is_claimed(&self, index: &Index, keys: &Keys) -> bool {
+        index
+            .find(keys.path(Dir::Claim, &self.id).as_bytes())
+            .is_some()
+    }
+
+    fn is_available(&self, index: &Index, keys: &Keys) -> bool {
+        let entry = index.get(keys.path(self.dir(), &self.id).as_bytes());
+        entry.is_some_and(|(entry, _)| entry.create_revision == self.create_revision)
+            && !self.is_claimed(index, keys)
+    }
+
+    fn into_candidate(self, keys: &Keys) -> Candidate {
+        Candidate {
+            key: keys.key(self.dir(), &self.id),
+            id: self.id,
+            create_revision: self.create_revision,
+            is_plain: self.is_plain,
+            claimed_at: 0,
+        }
+    }
+}
+
+/// Returns the entries of available and claimed jobs in delivery order, starting at `from`.
+fn entries<'a>(
+    index: &'a Index,
+    keys: &Keys,
+    from: Option<&'a Position>,
+) -> impl Iterator<Item = Position> + use<'a> {
+    let [plain, others] = Candidate::DIRS.map(|dir| {
+        let prefix = keys.path(dir, "");
+        let prefix_len = prefix.len();
+        let start = from.map(|from| (keys.path(dir, &from.id), from.create_revision));
+        let start = start
+            .as_ref()
+            .map(|(key, revision)| (key.as_bytes(), *revision));
+        let listed = index.directories().starting_at(prefix.into_bytes(), start);
+        listed.filter_map(move |listed| {
+            let id = String::from_utf8([&listed.directory[prefix_len..], listed.name].concat());
+            Position::new(dir, id.ok()?, listed.create_revision)
+        })
+    });
+    merged(plain, others, Position::lt)
+        .skip_while(move |entry| from.is_some_and(|from| entry < from))
+}
+
+/// The point from which to scan one queue.
+#[derive(Debug)]
+struct Cursor {
+    keys: Keys,
+    claims: KeyRange,
+    from: Position,
+    /// Every available job before `from`, such as a returned job or a more urgent one. May also list jobs that have since been
+    /// claimed or deleted.
+    behind: BTreeSet<Position>,
+}
+
+impl Cursor {
+    fn note_available(&mut self, job: Position) {
+        if job >= self.from {
+            return;
+        }
+        self.behind.insert(job);
+        if self.behind.len() > BEHIND_MAX
+            && let Some(last) = self.behind.pop_last()
+        {
+            self.from = last;
+        }
+    }
+}
+
+/// The cursors of all queues, by name. A queue without claims has none.
+#[derive(Debug, Default)]
+pub(crate) struct Cursors(BTreeMap<Box<[u8]>, Cursor>);
+
+/// Members with the same replicated state may have different cursors.
+impl PartialEq for Cursors {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Cursors {
+    /// Returns a queue's unclaimed jobs in delivery order.
+    pub fn available<'a>(
+        &'a self,
+        index: &'a Index,
+        keys: &'a Keys,
+    ) -> impl Iterator<Item = Candidate> + use<'a> {
+        let cursor = self.0.get(keys.name().as_bytes());
+        let behind = cursor.into_iter().flat_map(|cursor| &cursor.behind);
+        let behind = behind.filter(|job| job.is_available(index, keys)).cloned();
+        let ahead = entries(index, keys, cursor.map(|cursor| &cursor.from));
+        let ahead = ahead.filter(|job| !job.is_claimed(index, keys));
+        behind.chain(ahead).map(|job| job.into_candidate(keys))
+    }
+
+    /// Moves a queue's cursor past the claimed jobs at its head.
+    pub fn advance(&mut self, index: &Index, keys: &Keys) {
+        let name = keys.name().as_bytes();
+        let cursor = self.0.get_mut(name);
+        let (mut claimed, mut reached) = (0, None);
+        for job in entries(index, keys, cursor.as_ref().map(|cursor| &cursor.from)) {
+            if !reached.insert(job).is_claimed(index, keys) {
+                break;
+            }
+            claimed += 1;
+        }
+        match (cursor, reached) {
+            (Some(cursor), reached) => {
+                if let Some(from) = reached {
+                    cursor.from = from;
+                }
+                while cursor
+                    .behind
+                    .first()
+                    .is_some_and(|job| !job.is_available(index, keys))
+                {
+                    cursor.behind.pop_first();
+                }
+            }
+            (None, Some(from)) if claimed >= CLAIMED_MIN => {
+                let cursor = Cursor {
+                    keys: keys.clone(),
+                    claims: range(keys, Dir::Claim),
+                    from,
+                    behind: BTreeSet::new(),
+                };
+                self.0.insert(name.into(), cursor);
+            }
+            (None, _) => {}
+        }
+    }
+
+    /// Takes note of the jobs that a revision has made available. `index` includes the whole revision.
+    pub fn record(&mut self, index: &Index, events: &[Event]) {
+        if self.0.is_empty() {
+            return;
+        }
+        for Event { kind, kv, .. } in events {
+            let (queue, dir) = match (split_key(&kv.key), kind) {
+                (Some(found @ (_, Dir::Job | Dir::Item)), EventKind::Put) if kv.version == 1 => {
+                    found
+                }
+                (Some(found @ (_, Dir::Claim)), EventKind::Delete) => found,
+                _ => continue,
+            };
+            let Some(cursor) = self.0.get_mut(queue) else {
+                continue;
+            };
+            if dir == Dir::Claim && index.directories().under(&cursor.claims).directories(1) == 0 {
+                self.0.remove(queue);
+                continue;
+            }
+            let Some(id) = cursor.keys.id(dir, &kv.key) else {
+                continue;
+            };
+            let created = |dir| {
+                Some(
+                    index
+                        .get(cursor.keys.path(dir, id).as_bytes())?
+                        .0
+                        .create_revision,
+                )
+            };
+            let entries = match dir {
+                Dir::Claim => Candidate::DIRS.map(|dir| created(dir).map(|created| (dir, created))),
+                _ => [Some((dir, kv.create_revision)), None],
+            };
+            for (dir, created) in entries.into_iter().flatten() {
+                if let Some(job) = Position::new(dir, id.to_owned(), created) {
+                    cursor.note_available(job);
+                }
+            }
+        }
+    }
+
+    /// Checks each cursor against a scan of its whole queue.
+    pub fn check(&self, index: &Index) -> Result<(), String> {
+        for Cursor { keys, .. } in self.0.values() {
+            let key = |job: Candidate| job.key;
+            if !self
+                .available(index, keys)
+                .map(key)
+                .eq(Self::default().available(index, keys).map(key))
+            {
+                return Err(format!(
+                    "the cursor of queue {:?} differs from a scan",
+                    keys.name()
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,234 @@
+//! Job queues in the state machine: applies [`QueueStep`] entries, and answers queries about a queue.
+//!
+//! The rules are in `baton_recipes_core::job_queue::step`. This module gives its planner a view of the state and runs its plans.
+
+mod available;
+mod cost;
+mod view;
+
+use baton_proto::etcdserverpb::RequestOp;
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::log::{Caller, QueueDelivery, QueueStep, QueueStepResult};
+use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::step::{self, Outlook, Plan, Planner};
+use baton_recipes_core::job_queue::{Candidate, Keys, Policy};
+
+pub(crate) use self::available::Cursors;
+use self::view::QueueView;
+use crate::applied::Changes;
+use crate::archive::{NoArchive, ResponseContext};
+use crate::dedup::RetryableRequest;
+use crate::mutants::{Mutant, planted};
+use crate::revision::NextRevision;
+use crate::txn::{self, Branches};
+use crate::{ApplyError, Archive, Response, State, mutants};
+
+/// The response to a [`QueueStep`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct QueueStepOutcome {
+    /// The part that is stored to deduplicate retries.
+    pub result: QueueStepResult,
+    /// The jobs of all deliveries, in order. Empty on members that do not await the response, and in a stored response.
+    pub jobs: Vec<pb::Job>,
+    /// The queue's policy. Empty in a stored response.
+    pub policy: Policy,
+}
+
+impl From<QueueStepResult> for Response {
+    fn from(result: QueueStepResult) -> Self {
+        Self::QueueStep(Box::new(QueueStepOutcome {
+            result,
+            ..QueueStepOutcome::default()
+        }))
+    }
+}
+
+impl State {
+    pub(crate) fn queue_step(
+        &mut self,
+        caller: Option<&Caller>,
+        step: &QueueStep,
+        answering: ResponseContext<'_>,
+        changes: &mut Changes,
+    ) -> Result<Response, ApplyError> {
+        let archive = answering.archive;
+        let mut planner = Planner::new(step).map_err(|_| ApplyError::Malformed)?;
+        self.alarms.admit()?;
+        for claim in step.claims.iter().filter(|claim| claim.waiter == 0) {
+            self.alarms.admit_growth()?;
+            if !self.leases.contains(claim.lease) {
+                return Err(ApplyError::LeaseNotFound);
+            }
+        }
+        let policy = self.queue_policy(planner.keys(), archive);
+        let (mut is_first, mut is_refused) = (true, false);
+        loop {
+            let claim = planner.claim();
+            let waiter = claim.and_then(|claim| claim.caller.as_ref());
+            if waiter.is_some_and(|waiter| self.is_answered(waiter, caller)) {
+                planner.skip_claim();
+                continue;
+            }
+            if claim.is_some() {
+                self.queue_cursors.advance(&self.index, planner.keys());
+            }
+            let view = QueueView::new(self, planner.keys(), policy, archive);
+            let Some(mut plan) = planner.plan(&view) else {
+                break;
+            };
+            if planted(Mutant::GroupFree) {
+                mutants::free_groups(planner.keys(), &mut plan.txn.success);
+            }
+            let served = planner.deliveries().len();
+            match self.run_plan(caller, &plan, archive, changes) {
+                Ok(()) => planner.advance(plan, self.revision),
+                Err(error) if is_first => return Err(error),
+                // An error must change nothing, so a step that has taken effect ends here. The next one reports the error.
+                Err(_) => {
+                    is_refused = true;
+                    break;
+                }
+            }
+            if let Some((waiter, delivery)) = waiter.zip(planner.deliveries().get(served)) {
+                self.remember_handoff(waiter, delivery, changes);
+            }
+            is_first = changes.events.is_empty() && step.push.is_empty() && step.finish.is_empty();
+        }
+        let view = QueueView::new(self, planner.keys(), policy, archive);
+        let mut jobs = Vec::new();
+        for delivery in planner.deliveries().iter().filter(|_| answering.is_awaited) {
+            jobs.extend(step::delivered(&view, planner.keys(), delivery));
+        }
+        let mut result = planner.into_result();
+        result.is_incomplete |= is_refused;
+        let outcome = QueueStepOutcome {
+            result,
+            jobs,
+            policy,
+        };
+        Ok(Response::QueueStep(Box::new(outcome)))
+    }
+
+    /// Whether a waiter's request ID has a stored response, or is about to get that of the step.
+    fn is_answered(&self, waiter: &Caller, proposer: Option<&Caller>) -> bool {
+        let id = &waiter.retry_id;
+        !id.is_empty()
+            && (self.answers.contains(id) || proposer.is_some_and(|it| it.retry_id == id))
+    }
+
+    /// Stores a handoff as the response to the waiter's call, so that a retry of the call finds its jobs.
+    fn remember_handoff(
+        &mut self,
+        waiter: &Caller,
+        delivery: &QueueDelivery,
+        changes: &mut Changes,
+    ) {
+        if let Some(call) = RetryableRequest::by(waiter, || 0) {
+            let result = QueueStepResult {
+                deliveries: vec![delivery.clone()],
+                ..QueueStepResult::default()
+            };
+            changes
+                .rows
+                .extend(self.answers.keep(call, self.revision, &result.into()));
+        }
+    }
+
+    /// Checks a plan like a transaction, and runs it without building a response.
+    fn run_plan(
+        &mut self,
+        caller: Option<&Caller>,
+        plan: &Plan,
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) -> Result<(), ApplyError> {
+        let ops = &plan.txn.success;
+        if ops.is_empty() {
+            return Ok(());
+        }
+        if txn::may_grow(&plan.txn) {
+            self.alarms.admit_growth()?;
+        }
+        let branches = Branches::decide(self, &plan.txn, archive);
+        self.admit_changes(caller, &plan.txn, &branches)?;
+        self.check_txn_quotas(&plan.txn, &branches)?;
+        let (mut nested, mut start) = (branches.walk().skip(1), 0);
+        for end in plan.breaks.iter().copied().chain([ops.len()]) {
+            let mut next = NextRevision::begin(self, changes);
+            write(&mut next, &ops[start..end], &mut nested, archive);
+            next.commit();
+            start = end;
+        }
+        Ok(())
+    }
+
+    /// Returns a queue's stored policy.
+    pub fn queue_policy(&self, keys: &Keys, archive: &dyn Archive) -> Policy {
+        let stored = view::value(self, &keys.policy(), archive);
+        stored.map_or_else(Policy::default, |value| Policy::decode(&value))
+    }
+
+    /// Returns the number of a queue's jobs that are not dead.
+    pub fn queue_len(&self, keys: &Keys) -> u64 {
+        step::len(&QueueView::new(self, keys, Policy::default(), &NoArchive))
+    }
+
+    /// Describes the work that a claim at `now` would find, counting up to `limit` jobs.
+    pub fn queue_outlook(
+        &self,
+        keys: &Keys,
+        now: u64,
+        limit: usize,
+        archive: &dyn Archive,
+    ) -> Outlook {
+        step::outlook(&self.queue_view(keys, archive), keys, now, limit)
+    }
+
+    /// Returns a queue's unclaimed jobs in delivery order.
+    pub fn available_jobs<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = Candidate> {
+        self.queue_cursors.available(&self.index, keys)
+    }
+
+    /// Returns the jobs of a delivery that are still claimed with its fencing token.
+    pub fn delivered_jobs(
+        &self,
+        keys: &Keys,
+        delivery: &QueueDelivery,
+        archive: &dyn Archive,
+    ) -> Vec<pb::Job> {
+        let view = QueueView::new(self, keys, Policy::default(), archive);
+        step::delivered(&view, keys, delivery).collect()
+    }
+
+    /// Plans the next transaction of a step without running it. Returns `None` if the step is complete.
+    pub fn plan_queue_step(&self, planner: &Planner<'_>, archive: &dyn Archive) -> Option<Plan> {
+        planner.plan(&self.queue_view(planner.keys(), archive))
+    }
+
+    fn queue_view<'a>(&'a self, keys: &'a Keys, archive: &'a dyn Archive) -> QueueView<'a> {
+        QueueView::new(self, keys, self.queue_policy(keys, archive), archive)
+    }
+}
+
+fn write(
+    next: &mut NextRevision<'_>,
+    ops: &[RequestOp],
+    branches: &mut impl Iterator<Item = bool>,
+    archive: &dyn Archive,
+) {
+    let answering = ResponseContext {
+        archive,
+        is_awaited: false,
+    };
+    for op in ops {
+        match &op.request {
+            Some(Request::RequestPut(put)) => drop(next.put(put, answering)),
+            Some(Request::RequestDeleteRange(delete)) => drop(next.delete_range(delete, answering)),
+            Some(Request::RequestTxn(nested)) => {
+                let ops = txn::taken(nested, branches.next().unwrap_or_default());
+                write(next, ops, branches, archive);
+            }
+            Some(Request::RequestRange(_)) | None => {}
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The planner's view of one queue in the state.
+
+use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::job_queue::step::View;
+use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Policy};
+use bytes::Bytes;
+
+use crate::directories::Listed;
+use crate::entry::{KeyEntry, with_value};
+use crate::mutants::{Mutant, planted};
+use crate::{Archive, KeyRange, State, quotas};
+
+pub(super) struct QueueView<'a> {
+    state: &'a State,
+    keys: &'a Keys,
+    policy: Policy,
+    archive: &'a dyn Archive,
+}
+
+impl<'a> QueueView<'a> {
+    pub fn new(state: &'a State, keys: &'a Keys, policy: Policy, archive: &'a dyn Archive) -> Self {
+        Self {
+            state,
+            keys,
+            policy,
+            archive,
+        }
+    }
+}
+
+pub(super) fn value(state: &State, key: &[u8], archive: &dyn Archive) -> Option<Bytes> {
+    let visible = state.index.get(key)?;
+    Some(with_value(visible, archive, Bytes::copy_from_slice))
+}
+
+/// Returns the range of all keys in a directory of a queue.
+pub(super) fn range(keys: &Keys, dir: Dir) -> KeyRange {
+    let all = keys.all(dir);
+    KeyRange::new(all.key, all.range_end)
+}
+
+impl View for QueueView<'_> {
+    fn revision(&self) -> i64 {
+        self.state.revision
+    }
+
+    fn policy(&self) -> Policy {
+        let mut policy = self.policy;
+        if planted(Mutant::AttemptsIgnored) {
+            policy.attempts = None;
+        }
+        if planted(Mutant::ConcurrencyIgnored) {
+            policy.concurrency = None;
+        }
+        policy
+    }
+
+    fn is_paused(&self) -> bool {
+        self.state.exists(&self.keys.paused()) && !planted(Mutant::PauseIgnored)
+    }
+
+    fn find(&self, key: &[u8]) -> Option<KeyValue> {
+        let (change, _) = self.state.index.get(key)?;
+        Some(change.pair(Bytes::new(), Bytes::new()))
+    }
+
+    fn value(&self, key: &[u8]) -> Option<Bytes> {
+        value(self.state, key, self.archive)
+    }
+
+    fn value_len(&self, key: &[u8]) -> usize {
+        self.state.index.find(key).map_or(0, quotas::value_len)
+    }
+
+    fn count(&self, dir: Dir) -> u64 {
+        self.state.index.count(&range(self.keys, dir)) as u64
+    }
+
+    fn keys(&self, dir: Dir) -> impl Iterator<Item = &[u8]> {
+        let prefix = self.keys.path(dir, "");
+        let entries = self.state.index.live_from(prefix.as_bytes());
+        entries
+            .map(KeyEntry::key)
+            .take_while(move |key| key.starts_with(prefix.as_bytes()))
+    }
+
+    fn oldest(&self, name: &[u8], limit: usize) -> Vec<Bytes> {
+        let range = KeyRange::directory(name);
+        let directories = self.state.index.directories().under(&range);
+        let first = directories.created(0, i64::MAX);
+        let mut first: Vec<_> = first.flat_map(|keys| keys.take(limit)).collect();
+        first.sort_by(Listed::compare);
+        let first = first.into_iter().take(limit);
+        first.map(|listed| listed.key().into()).collect()
+    }
+
+    fn available(&self) -> impl Iterator<Item = Candidate> {
+        self.state.available_jobs(self.keys)
+    }
+}
