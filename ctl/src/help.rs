@@ -8,7 +8,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Locks and elections",
         &["lock", "elect", "semaphore", "guard", "why", "history"],
     ),
-    ("Jobs and scheduling", &["queue", "run", "once", "rate"]),
+    (
+        "Jobs and scheduling",
+        &["queue", "schedule", "run", "once", "rate"],
+    ),
     (
         "Other coordination",
         &["barrier", "latch", "counter", "service", "group", "follow"],

@@ -237,3 +237,50 @@ async fn a_team_cannot_read_or_disturb_the_session_of_another() -> Result<(), Er
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_cron_job_without_permission_for_its_lock_is_refused_before_its_first_run() {
+    let server = AuthServer::start().await;
+    server
+        .ok(
+            "root",
+            "role grant-permission a readwrite --prefix=true baton.recipes/",
+        )
+        .await;
+    server
+        .denied("a", "run --singleton --cron=@yearly --name=c -- true")
+        .await;
+}
+
+#[tokio::test]
+async fn a_cron_job_runs_without_permission_for_its_record() {
+    let server = AuthServer::start().await;
+    server.grant("a cron c").await;
+    server
+        .ok("root", "role revoke-permission a baton.recipes/cron-info/c")
+        .await;
+    let cron = server
+        .session("a")
+        .await
+        .cron("c", Schedule::utc("* * * * * *").unwrap());
+    cron.next().await.unwrap().finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn schedules_need_the_permission_of_their_queue() {
+    let server = AuthServer::start().await;
+    server.grant("a queue q").await;
+    server.ok("a", "schedule set q s --cron=@yearly").await;
+    for line in [
+        "set q t --cron=@yearly",
+        "pause q s",
+        "delete q s",
+        "list q",
+    ] {
+        server.denied("b", &format!("schedule {line}")).await;
+    }
+    assert_eq!(
+        server.ok("b", "schedule list").await,
+        "there are no schedules\n"
+    );
+}

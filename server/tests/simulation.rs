@@ -2,6 +2,7 @@
 
 mod costs;
 mod holds;
+mod schedules;
 mod sim_cluster;
 
 use std::ops::Bound;

@@ -2,15 +2,20 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::time::Duration;
 
-use baton_recipes::{CronRun, Missed, Schedule, Session};
+use baton_recipes::{CronNotice, CronRun, Error, Missed, Schedule, Session};
 use clap::{Args, ValueEnum};
+use tokio::sync::mpsc;
 
+use super::hold::blockers::{DIAGNOSTICS_TIMEOUT, describe_waiter};
 use super::hold::nesting::{self, Wanted};
 use super::session::Options;
+use super::stray;
 use crate::context::Context;
 use crate::error::{Failure, Result};
+use crate::output::word;
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::{self, Exit, Reporter, Task, describe_loss};
 use crate::supervisor::HoldKind;
@@ -26,7 +31,8 @@ cluster, the command is stopped as in `batonctl lock`. SIGINT (Ctrl-C) or SIGTER
 scheduler and the command.
 
 PATTERN is a crontab expression in UTC: minute, hour, day of month, month and day of week. An
-optional sixth field at the front gives the second.
+optional sixth field at the front gives the second. `@daily` and `@every 90s` work too.
+`batonctl schedule list` shows each job's next run and last result.
 
 Environment of the command:
   BATON_CRON_TIME       Scheduled time of this run
@@ -35,7 +41,7 @@ Environment of the command:
 
 Examples:
   batonctl run --singleton --cron '*/5 * * * *' -- ./report.sh
-  batonctl run --singleton --cron '0 3 * * sun' --local --missed last --name backup -- ./backup.sh",
+  batonctl run --singleton --cron '0 3 * * sun' --time-zone Europe/Berlin --missed last -- ./backup.sh",
     mut_arg("timeout", |timeout| timeout.hide(true))
 )]
 pub struct Run {
@@ -51,6 +57,9 @@ pub struct Run {
     /// Interpret the schedule in this machine's time zone instead of UTC
     #[arg(long)]
     local: bool,
+    /// Interpret the schedule in this IANA time zone, such as Europe/Berlin
+    #[arg(long, aliases = ["timezone", "tz"], value_name = "ZONE", conflicts_with = "local")]
+    time_zone: Option<String>,
     /// Job name, which must be the same on all machines [default: the command]
     #[arg(long)]
     name: Option<String>,
@@ -62,7 +71,7 @@ pub struct Run {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum CatchUp {
+pub enum CatchUp {
     /// Skip missed runs
     Skip,
     /// Catch up on the most recent missed run only
@@ -84,6 +93,22 @@ impl From<CatchUp> for Missed {
 /// Pause before opening a new session, so that a cluster that is down is not flooded.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// Reports what may keep a job from ever running, even with `--quiet`.
+const ALWAYS: Reporter = Reporter { quiet: false };
+
+fn is_executable(program: &Path) -> bool {
+    let can_run = |file: &Path| {
+        file.is_file() && rustix::fs::access(file, rustix::fs::Access::EXEC_OK).is_ok()
+    };
+    match std::env::var_os("PATH") {
+        _ if program.as_os_str().as_bytes().contains(&b'/') => can_run(program),
+        Some(path) => {
+            std::env::split_paths(&path).any(|directory| can_run(&directory.join(program)))
+        }
+        None => true,
+    }
+}
+
 impl Run {
     pub async fn run(self, context: &Context) -> Result<()> {
         if self.command.is_empty() {
@@ -100,10 +125,18 @@ impl Run {
                 "run does not support --timeout: it waits indefinitely",
             ));
         }
-        let schedule = match self.local {
-            true => Schedule::local(&self.cron)?,
-            false => Schedule::utc(&self.cron)?,
+        let schedule = match &self.time_zone {
+            Some(zone) => Schedule::in_zone(&self.cron, zone)?,
+            None if self.local => Schedule::local(&self.cron)?,
+            None => Schedule::utc(&self.cron)?,
         };
+        // Only a warning, because the program may be installed before the first run.
+        if !is_executable(Path::new(&self.command[0])) {
+            let program = &self.command[0];
+            ALWAYS.report(format_args!(
+                "the command {program:?} is not found or not executable, so its runs will fail"
+            ));
+        }
         let mut signals = Signals::new(true)?;
         let reporter = Reporter {
             quiet: self.options.quiet,
@@ -147,14 +180,20 @@ impl Run {
         let session = tokio::select! {
             session = self.options.open(context, &self.command) => match session {
                 Ok(session) => session,
-                Err(error) => return error.into(),
+                Err(error) => return self.explain(error),
             },
             signal = signals.end() => return Failure::silent(exit_code_for(signal)),
         };
+        if let Err(failure) = self.options.grace_period(session.remaining()) {
+            super::session::close(context, session).await;
+            return failure;
+        }
         *has_started = true;
+        let (notify, mut notices) = mpsc::unbounded_channel();
         let cron = session
             .cron(self.name(), schedule.clone())
-            .missed(self.missed.into());
+            .missed(self.missed.into())
+            .on_notice(move |notice| drop(notify.send(notice)));
         let ended = loop {
             let wait = nesting::Wait {
                 context,
@@ -164,12 +203,13 @@ impl Run {
             };
             let run = tokio::select! {
                 run = cron.next() => run,
+                () = self.report(context, &mut notices) => continue,
                 failure = wait.deadlock() => break failure,
                 signal = signals.end() => break Failure::silent(exit_code_for(signal)),
             };
             let run = match run {
                 Ok(run) => run,
-                Err(error) => break error.into(),
+                Err(error) => break self.explain(error),
             };
             if let Err(failure) = self.run_once(context, &session, run, signals).await {
                 break failure;
@@ -180,6 +220,46 @@ impl Run {
         };
         let _ = tokio::time::timeout(context.flags.command_timeout, session.close()).await;
         ended
+    }
+
+    /// Prints why the job does not run, for as long as it is polled.
+    async fn report(&self, context: &Context, notices: &mut mpsc::UnboundedReceiver<CronNotice>) {
+        let name = self.name();
+        let usual = Reporter {
+            quiet: self.options.quiet,
+        };
+        while let Some(notice) = notices.recv().await {
+            let (reporter, text) = match &notice {
+                CronNotice::Blocked(holder) if holder.session.is_none() => {
+                    let about = tokio::time::timeout(
+                        DIAGNOSTICS_TIMEOUT,
+                        stray::about(context, &name, holder),
+                    );
+                    (ALWAYS, about.await.unwrap_or_else(|_| notice.to_string()))
+                }
+                CronNotice::Blocked(holder) => {
+                    let (who, token) = (describe_waiter(holder), holder.token);
+                    (usual, format!("its lock is held by {who} (token {token})"))
+                }
+                CronNotice::Skipped(_) => (usual, notice.to_string()),
+                _ => (ALWAYS, notice.to_string()),
+            };
+            reporter.report(format_args!("cron job {name:?}: {text}"));
+        }
+    }
+
+    /// Adds the remedy to a denied request.
+    fn explain(&self, error: Error) -> Failure {
+        let is_denied = matches!(&error, Error::Client(error) if error.refusal().is_some_and(|it| it.is_permission_denied()));
+        let mut failure = Failure::from(error);
+        if is_denied {
+            failure.text.push_str(&format!(
+                ": a cron job needs permission for its lock, its key and its session. Grant them with: batonctl role \
+                 grant-recipe ROLE cron {}",
+                word(&self.name())
+            ));
+        }
+        failure
     }
 
     async fn run_once(
@@ -216,21 +296,22 @@ impl Run {
             requested: Box::pin(std::future::pending()),
         };
         let end = supervise::run(session, run.lost(), task, reporter, signals).await;
-        let _ = tokio::time::timeout(context.flags.command_timeout, run.finish()).await;
-        match end? {
-            Exit::Completed(0) => {
-                reporter.report(format_args!("the run scheduled for {time} finished"))
+        let failure = match &end {
+            Ok(Exit::Completed(0)) => None,
+            Ok(Exit::Completed(code)) => Some(format!("failed with exit code {code}")),
+            Ok(Exit::Stopped(reason)) => Some(format!("was stopped: {}", describe_loss(*reason))),
+            Err(failure) => Some(format!("failed: {}", failure.text)),
+        };
+        let finish = async {
+            match &failure {
+                None => run.finish().await,
+                Some(failure) => run.fail(&format!("the command {failure}")).await,
             }
-            Exit::Completed(code) => {
-                reporter.report(format_args!(
-                    "the run scheduled for {time} failed with exit code {code}"
-                ));
-            }
-            Exit::Stopped(reason) => reporter.report(format_args!(
-                "the run scheduled for {time} was stopped: {}",
-                describe_loss(reason)
-            )),
-        }
+        };
+        let _ = tokio::time::timeout(context.flags.command_timeout, finish).await;
+        end?;
+        let outcome = failure.as_deref().unwrap_or("finished");
+        reporter.report(format_args!("the run scheduled for {time} {outcome}"));
         Ok(())
     }
 }

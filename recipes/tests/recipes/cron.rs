@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use baton_recipes::{Error, Schedule, Session};
+use baton_client::Put;
+use baton_client::v1::schedule_run::Result as RunResult;
+use baton_recipes::{CronNotice, Error, Schedule, Session, list_schedules};
 use tokio::sync::mpsc;
 
 use crate::support::{Server, on_both};
@@ -32,5 +34,34 @@ on_both! {
             let time = started.recv().await.unwrap();
             assert!(times.insert(time), "{time:?} was started twice");
         }
+    }
+
+    async fn a_listing_shows_the_schedule_and_the_last_result(server: Server) {
+        let session = server.session().await;
+        let cron = session.cron("report", Schedule::in_zone("* * * * * *", "Asia/Tokyo").unwrap());
+        let listed = || async { list_schedules(session.client(), None).await.unwrap().remove(0) };
+        let run = cron.next().await.unwrap();
+        assert_eq!(listed().await.last_run.unwrap().result(), RunResult::Running);
+        run.fail("no data").await.unwrap();
+        let listed = listed().await;
+        let (schedule, run) = (listed.schedule.unwrap(), listed.last_run.unwrap());
+        assert_eq!((&*schedule.cron, &*schedule.time_zone), ("* * * * * *", "Asia/Tokyo"));
+        assert_eq!((run.result(), &*run.detail), (RunResult::Failed, "no data"));
+    }
+
+    async fn a_key_under_the_name_is_reported_before_a_run_is_due(server: Server) {
+        let session = server.session().await;
+        session.client().put(Put::new("report/last", "done")).await.unwrap();
+        let (notify, mut notices) = mpsc::unbounded_channel();
+        let cron = session.cron("report", Schedule::utc("@yearly").unwrap());
+        let cron = cron.on_notice(move |notice| drop(notify.send(notice)));
+        tokio::spawn(async move { cron.next().await });
+        let notice = notices.recv().await.unwrap();
+        assert!(matches!(&notice, CronNotice::Blocked(holder) if holder.key == "report/last"), "{notice}");
+    }
+
+    async fn a_reserved_name_is_refused_before_a_run_is_due(server: Server) {
+        let cron = server.session().await.cron("baton.recipes/a", Schedule::utc("@yearly").unwrap());
+        assert!(matches!(cron.next().await, Err(Error::Invalid(_))));
     }
 }

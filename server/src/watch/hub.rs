@@ -21,8 +21,8 @@
 //! cursors caught up, has sent everything up to `p`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
 
 use baton_state_machine::{EventKind, RevisionEvents};
 use bytes::Bytes;
@@ -181,6 +181,7 @@ struct Inner {
     /// Watchers of one key; each list is sorted.
     keys: BTreeMap<Bytes, Vec<u64>>,
     ranges: Ranges,
+    taps: Vec<Weak<super::Tap>>,
 }
 
 #[derive(Debug)]
@@ -226,6 +227,7 @@ impl WatchHub {
                 watchers: BTreeMap::new(),
                 keys: BTreeMap::new(),
                 ranges: Ranges::default(),
+                taps: Vec::new(),
             }),
         })
     }
@@ -275,9 +277,23 @@ impl WatchHub {
             inner.published = revision.revision;
             self.published.store(revision.revision, Ordering::Release);
         }
+        inner.taps.retain(|tap| {
+            let Some(tap) = tap.upgrade() else {
+                return false;
+            };
+            revisions.iter().for_each(|revision| tap.record(revision));
+            true
+        });
         self.puts.increment(puts);
         self.put_bytes.increment(put_bytes as f64);
         self.deletes.increment(deletes);
+    }
+
+    /// Collects the changed keys that `filter` selects, until the tap is dropped. The apply loop calls `filter` for every event.
+    pub fn tap(&self, filter: fn(&[u8]) -> bool) -> Arc<super::Tap> {
+        let tap = Arc::new(super::Tap::new(filter));
+        self.inner.lock().taps.push(Arc::downgrade(&tap));
+        tap
     }
 
     /// Announces the revisions that a snapshot at `revision` skipped. Call it once the new state is readable and the ring is

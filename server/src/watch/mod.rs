@@ -16,11 +16,13 @@ pub(crate) mod history;
 pub(crate) mod hub;
 pub(crate) mod ranges;
 pub(crate) mod ring;
+mod tap;
 
 pub use cursor::{Batch, Cursor, Read, Source};
 pub use history::{History, HistoryView};
 pub use hub::{Due, Mailbox, Registered, WatchHub, Watched, Watcher, WatcherSpec};
 pub use ring::{Recorded, Ring};
+pub use tap::Tap;
 
 #[cfg(test)]
 mod model;

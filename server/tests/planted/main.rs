@@ -7,6 +7,8 @@ mod armed;
 mod cluster;
 mod parts;
 mod points;
+mod queue;
+mod schedules;
 mod services;
 
 use batond::base::chaos::{Mutant, plant};

@@ -139,7 +139,7 @@ impl Scope {
             Kind::Counter => single(counter::PREFIX),
             Kind::Rate => single(rate_limiter::PREFIX),
             Kind::Once => held(run_once::PREFIX),
-            Kind::Cron => [held(""), single(cron::PREFIX)].concat(),
+            Kind::Cron => [held(""), single(cron::PREFIX), single(cron::RECORDS)].concat(),
             Kind::Service | Kind::Group | Kind::Config => directory("", name),
             Kind::All => Vec::new(),
         }

@@ -1,0 +1,272 @@
+//! `batonctl schedule`: manages the schedules that the server runs, and lists all cron jobs.
+
+use baton_proto::v1::schedule::{Content, Missed, Overlap};
+use baton_proto::v1::{self, ScheduleInfo};
+use baton_recipes_core::cron::format_time;
+use clap::{Args, Subcommand, ValueEnum};
+use prost::Message;
+
+use super::run::CatchUp;
+use crate::context::Context;
+use crate::error::{Failure, Result};
+use crate::output::{self, Column, Format, Reply, json_line, table_or_columns};
+
+/// Push jobs to a queue on a timetable, and list schedules
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+The cluster's leader pushes one job at each tick of a schedule, so no client has to stay up. Each
+tick pushes at most one job, even across leader changes.
+
+Examples:
+  batonctl schedule set reports daily --cron '0 3 * * *' --time-zone Europe/Berlin
+  batonctl schedule set mail digest --cron '@every 5m' --overlap forbid --payload '{\"kind\":\"digest\"}'
+  batonctl schedule list")]
+pub enum Schedule {
+    /// Create or replace a schedule
+    Set(Set),
+    /// Delete a schedule, and keep its jobs
+    Delete(Name),
+    /// Stop pushing jobs until the schedule is resumed
+    Pause(Name),
+    /// Resume a paused schedule with its next tick
+    Resume(Name),
+    /// List schedules and the jobs of `batonctl run`, with next run and last result
+    List {
+        /// List only the schedules of this queue
+        queue: Option<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct Name {
+    /// Queue that receives the jobs
+    queue: String,
+    /// Name of the schedule, unique within its queue
+    name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct Set {
+    #[command(flatten)]
+    name: Name,
+    /// Schedule, as a crontab expression
+    #[arg(long, value_name = "PATTERN")]
+    cron: String,
+    /// IANA time zone of the schedule, such as Europe/Berlin [default: UTC]
+    #[arg(long, aliases = ["timezone", "tz"], value_name = "ZONE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    time_zone: Option<String>,
+    /// Payload of each job [default: empty]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    payload: Option<String>,
+    /// Priority of each job; 0 is the most urgent [default: 1000]
+    #[arg(long, value_name = "N")]
+    priority: Option<u16>,
+    /// Catch-up policy for ticks that pass while the cluster is down or the queue is full
+    #[arg(long, value_enum, default_value_t = CatchUp::Skip)]
+    missed: CatchUp,
+    /// Policy for a tick whose previous job is still in the queue
+    #[arg(long, value_enum, default_value_t = OnOverlap::Allow)]
+    overlap: OnOverlap,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum OnOverlap {
+    /// Push the job, which may run concurrently with the previous one
+    Allow,
+    /// Skip the tick
+    Forbid,
+    /// Push the job, which starts after the previous one ends
+    Serialize,
+}
+
+impl From<Set> for v1::Schedule {
+    fn from(set: Set) -> Self {
+        let missed = match set.missed {
+            CatchUp::Skip => Missed::Skip,
+            CatchUp::Last => Missed::Last,
+            CatchUp::All => Missed::All,
+        };
+        let overlap = match set.overlap {
+            OnOverlap::Allow => Overlap::Allow,
+            OnOverlap::Forbid => Overlap::Forbid,
+            OnOverlap::Serialize => Overlap::Serialize,
+        };
+        Self {
+            queue: set.name.queue,
+            name: set.name.name,
+            cron: set.cron,
+            time_zone: set.time_zone.unwrap_or_default(),
+            content: set.payload.map(Content::Text),
+            priority: set.priority.map(u32::from),
+            missed: missed.into(),
+            overlap: overlap.into(),
+            paused: None,
+        }
+    }
+}
+
+impl Schedule {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let client = &context.client;
+        let info = match self {
+            Self::Set(set) => client.set_schedule(set.into()).await,
+            Self::Pause(it) => client.pause_schedule(&it.queue, &it.name, true).await,
+            Self::Resume(it) => client.pause_schedule(&it.queue, &it.name, false).await,
+            Self::Delete(Name { queue, name }) => {
+                if !client
+                    .delete_schedule(&queue, &name)
+                    .await
+                    .map_err(explain)?
+                {
+                    return Err(Failure::error(format!(
+                        "queue {queue:?} has no schedule {name:?}"
+                    )));
+                }
+                let done = format!("Schedule {name} of queue {queue} deleted");
+                return match context.output.is_json() {
+                    true => context.output.print(&Reply::Done(None, done)),
+                    false => output::print(done + "\n"),
+                };
+            }
+            Self::List { queue } => {
+                return match baton_recipes::list_schedules(client, queue.as_deref()).await {
+                    Ok(schedules) => print_list(context, schedules),
+                    Err(baton_recipes::Error::Client(error)) => Err(explain(error)),
+                    Err(error) => Err(error.into()),
+                };
+            }
+        };
+        let info = info.map_err(explain)?;
+        match context.output.format() {
+            Format::Json => json_line(|json| write_json(json, &info)),
+            Format::Protobuf => output::print(info.encode_to_vec()),
+            _ => {
+                let v1::Schedule { queue, name, .. } = info.schedule.clone().unwrap_or_default();
+                let problem = if info.problem.is_empty() {
+                    String::new()
+                } else {
+                    format!("; {}", info.problem)
+                };
+                output::print(format!(
+                    "Schedule {name} of queue {queue}: next run {}{problem}\n",
+                    next_run(&info)
+                ))
+            }
+        }
+    }
+}
+
+fn explain(error: baton_client::Error) -> Failure {
+    match error
+        .refusal()
+        .is_some_and(|refusal| refusal.is_unimplemented())
+    {
+        true => Failure::error(
+            "this server does not run schedules: it is etcd or an older Baton. Use `batonctl run` instead",
+        ),
+        false => error.into(),
+    }
+}
+
+fn print_list(context: &Context, schedules: Vec<ScheduleInfo>) -> Result<()> {
+    match context.output.format() {
+        Format::Json => json_line(|json| json.array(&schedules, write_json)),
+        Format::Protobuf => output::print(
+            v1::ListSchedulesResponse {
+                schedules,
+                next: String::new(),
+            }
+            .encode_to_vec(),
+        ),
+        Format::Simple if schedules.is_empty() => output::print("there are no schedules\n"),
+        _ => {
+            let columns = [
+                "QUEUE", "NAME", "CRON", "ZONE", "NEXT RUN", "LAST RUN", "RESULT", "DETAIL",
+            ]
+            .map(Column::Text);
+            table_or_columns(
+                &context.output,
+                &columns,
+                schedules.iter().map(row).collect(),
+            )
+        }
+    }
+}
+
+fn next_run(info: &ScheduleInfo) -> String {
+    match info.next_run_ms {
+        _ if info.schedule.as_ref().is_some_and(v1::Schedule::paused) => "paused".to_owned(),
+        0 => "-".to_owned(),
+        time => format_time(time / 1000),
+    }
+}
+
+fn row(info: &ScheduleInfo) -> Vec<String> {
+    let schedule = info.schedule.clone().unwrap_or_default();
+    let last = info.last_run.as_ref();
+    let details = [info.problem.as_str(), last.map_or("", |run| &run.detail)];
+    let is_utc = schedule.time_zone.is_empty() && !schedule.cron.is_empty();
+    let cells = [
+        schedule.queue,
+        schedule.name,
+        schedule.cron,
+        if is_utc {
+            "UTC".to_owned()
+        } else {
+            schedule.time_zone
+        },
+        next_run(info),
+        last.map(|run| format_time(run.scheduled_ms / 1000))
+            .unwrap_or_default(),
+        last.map(|run| run.result().as_str_name().to_lowercase())
+            .unwrap_or_default(),
+        details
+            .into_iter()
+            .filter(|text| !text.is_empty())
+            .collect::<Vec<_>>()
+            .join("; "),
+    ];
+    cells
+        .map(|cell| {
+            if cell.is_empty() {
+                "-".to_owned()
+            } else {
+                cell
+            }
+        })
+        .into()
+}
+
+/// Writes a schedule with the field names of `baton.v1`.
+fn write_json(json: output::Value<'_>, info: &ScheduleInfo) {
+    let schedule = info.schedule.clone().unwrap_or_default();
+    json.object(|json| {
+        json.field("schedule").object(|json| {
+            json.text("queue", &schedule.queue);
+            json.text("name", &schedule.name);
+            json.text("cron", &schedule.cron);
+            json.text("time_zone", &schedule.time_zone);
+            match &schedule.content {
+                Some(Content::Text(text)) => json.text("text", text),
+                Some(Content::Data(data)) => json.bytes("data", data),
+                None => {}
+            }
+            if let Some(priority) = schedule.priority {
+                json.field("priority").plain(priority);
+            }
+            json.text("missed", schedule.missed().as_str_name());
+            json.text("overlap", schedule.overlap().as_str_name());
+            json.field("paused").plain(schedule.paused());
+        });
+        json.number("next_run_ms", info.next_run_ms.into());
+        if let Some(run) = &info.last_run {
+            json.field("last_run").object(|json| {
+                json.number("scheduled_ms", run.scheduled_ms.into());
+                json.text("job", &run.job);
+                json.text("result", run.result().as_str_name());
+                json.text("detail", &run.detail);
+            });
+        }
+        json.text("problem", &info.problem);
+    });
+}

@@ -1,0 +1,62 @@
+//! `batonctl run` and `batonctl schedule`.
+
+use crate::support::background::Background;
+use crate::support::{Server, Tool};
+
+#[tokio::test]
+async fn a_schedule_pushes_jobs_until_it_is_deleted() {
+    let server = Server::start().await;
+    server
+        .ok("schedule set q s --cron=@every\t1s --payload=tick")
+        .await;
+    assert!(server.ok("queue pop q -- cat").await.out.contains("tick"));
+    assert!(server.ok("schedule pause q s").await.out.contains("paused"));
+    let listed = server.ok("schedule list -w json").await.out;
+    assert!(
+        listed.contains(r#""paused":true"#) && listed.contains("last_run"),
+        "{listed}"
+    );
+    server.ok("schedule delete q s").await;
+    assert_eq!(
+        server.ok("schedule list").await.out,
+        "there are no schedules\n"
+    );
+}
+
+#[tokio::test]
+async fn the_exit_code_of_a_run_is_listed() {
+    let server = Server::start().await;
+    server.ok("put baton.recipes/cron/job 0").await;
+    let line = "run --singleton --name=job --cron=@yearly --missed=last --time-zone=Asia/Tokyo";
+    let run = Background::with_script(&server.address, line, "exit 3");
+    run.wait_for_stderr("failed with exit code 3").await;
+    let listed = server.ok("schedule list").await.out;
+    assert!(
+        listed.contains("Asia/Tokyo") && listed.contains("exit code 3"),
+        "{listed}"
+    );
+}
+
+#[tokio::test]
+async fn a_last_run_in_the_future_is_reported_even_when_quiet() {
+    let server = Server::start().await;
+    server.ok("put baton.recipes/cron/job 99999999999").await;
+    let run = Background::with_script(
+        &server.address,
+        "run --singleton -q --name=job --cron=@daily",
+        "true",
+    );
+    run.wait_for_stderr("lies in the future").await;
+}
+
+#[tokio::test]
+async fn an_unknown_local_time_zone_is_refused() {
+    let ctl = Tool::batonctl().with("TZ", "Europe/Berln");
+    let output = ctl
+        .run_without_endpoint("run --singleton --local --cron=@daily -- true")
+        .await;
+    assert!(
+        output.err.contains("unknown time zone \"Europe/Berln\""),
+        "{output}"
+    );
+}

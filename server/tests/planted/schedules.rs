@@ -1,0 +1,15 @@
+//! Tests of the mutants in server schedules.
+
+#[path = "../schedules/scenario.rs"]
+mod scenario;
+
+use batond::base::chaos::Mutant;
+
+use crate::is_broken_by;
+
+#[test]
+fn a_new_leader_repeats_no_tick() {
+    is_broken_by(Mutant::TickRepeated, || {
+        scenario::each_tick_pushes_one_job_across_leader_changes(1)
+    });
+}
