@@ -1,96 +1,102 @@
-//! Makes bulk work rest in proportion to the time that its thread waits for a CPU.
+//! Measures how hard bulk work on this thread must be throttled for other threads to get a CPU promptly.
+//!
+//! The signal is the mean time that the thread waits for a CPU per wakeup, which a lock pays at each of its dozen hops. The
+//! throttle rises quickly while that wait exceeds a target and falls slowly otherwise. A throttle proportional to the wait would
+//! oscillate between saturation and idleness, and give both a poor tail latency and a poor throughput.
 //!
 //! A low thread priority would have the same aim, but a descheduled scan may hold the state's lock, and would then block the apply
-//! loop. Resting between steps holds no lock. A machine with an idle core causes no rests.
+//! loop. A machine with an idle core is never throttled.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Time that bulk work runs between two rests.
-const BURST: Duration = Duration::from_millis(2);
-/// Rest of a thread that spends all its time waiting for a CPU.
-const REST_MAX: Duration = Duration::from_millis(30);
-/// Shorter rests are skipped, because the timer would round them up.
-const REST_MIN: Duration = Duration::from_millis(1);
-/// Minimum period over which [`share`] is measured.
-const SHARE_WINDOW: Duration = Duration::from_millis(100);
+/// Mean wait for a CPU per wakeup that the throttle aims for.
+const WAIT_TARGET: Duration = Duration::from_micros(250);
+/// Minimum period between two adjustments.
+const WINDOW: Duration = Duration::from_millis(20);
+/// Bounds on the factor by which one adjustment changes the throttle.
+const STEP: (f64, f64) = (0.9, 2.0);
+/// The lowest throttle other than 0.
+const THROTTLE_MIN: f64 = 1.0 / 128.0;
+/// A sample is forgotten after this time without bulk work.
+const MEMORY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
 struct Sample {
     at: Instant,
+    /// Total time that the thread has been runnable without a CPU.
     run_delay: Duration,
-    rest: Duration,
+    /// Number of times that the thread has been given a CPU.
+    runs: u64,
+    throttle: f64,
 }
 
 thread_local! {
     static LAST: Cell<Option<Sample>> = const { Cell::new(None) };
-    /// The start of the current window with the run delay at that time, and the share in the previous window.
-    static SHARE: Cell<Option<(Instant, Duration, f64)>> = const { Cell::new(None) };
 }
 
-/// Returns the share of recent time that this thread spent waiting for a CPU, from 0 to 1. Not for use in simulation.
-pub fn share() -> f64 {
-    let (now, last) = (Instant::now(), SHARE.get());
-    if let Some((_, _, share)) = last.filter(|(at, ..)| now < *at + SHARE_WINDOW) {
-        return share;
+/// Returns the throttle, from 0 (none) to 1. Not for use in simulation.
+pub fn throttle() -> f64 {
+    let at = Instant::now();
+    let last = LAST.get().filter(|last| at < last.at + MEMORY);
+    if let Some(last) = last.filter(|last| at < last.at + WINDOW) {
+        return last.throttle;
     }
-    let run_delay = run_delay();
-    let share = last.map_or(0.0, |(at, before, _)| {
-        let waited = run_delay.saturating_sub(before);
-        waited.div_duration_f64(now - at).min(1.0)
+    let (run_delay, runs) = scheduler_statistics().unwrap_or_default();
+    let throttle = last.map_or(0.0, |last| {
+        let waited = run_delay.saturating_sub(last.run_delay);
+        let runs = runs.saturating_sub(last.runs).max(1);
+        adjust(last.throttle, waited.div_f64(runs as f64))
     });
-    SHARE.set(Some((now, run_delay, share)));
-    share
+    LAST.set(Some(Sample {
+        at,
+        run_delay,
+        runs,
+        throttle,
+    }));
+    throttle
 }
 
-/// Returns the time until which bulk work on this thread should rest, if any. Not for use in simulation.
-pub fn rest_until() -> Option<Instant> {
-    let now = Instant::now();
-    let sample = match LAST.get() {
-        Some(last) if now < last.at + last.rest + BURST => last,
-        last => {
-            let run_delay = run_delay();
-            let rest =
-                last.map(|last| rest_for(run_delay.saturating_sub(last.run_delay), now - last.at));
-            Sample {
-                at: now,
-                run_delay,
-                rest: rest.unwrap_or_default(),
-            }
-        }
-    };
-    LAST.set(Some(sample));
-    Some(sample.at + sample.rest).filter(|until| *until > now)
-}
-
-fn rest_for(run_delay: Duration, window: Duration) -> Duration {
-    let rest = REST_MAX.mul_f64(run_delay.div_duration_f64(window).min(1.0));
-    if rest < REST_MIN {
-        Duration::ZERO
-    } else {
-        rest
+/// Returns the next throttle, given the mean `wait` for a CPU under the current one.
+fn adjust(throttle: f64, wait: Duration) -> f64 {
+    let factor = wait.div_duration_f64(WAIT_TARGET).sqrt();
+    match throttle * factor.clamp(STEP.0, STEP.1) {
+        next if next >= THROTTLE_MIN => next.min(1.0),
+        _ if wait > WAIT_TARGET => THROTTLE_MIN,
+        _ => 0.0,
     }
 }
 
-/// Returns the total time that this thread has been runnable without a CPU, or zero if the kernel does not report it.
-fn run_delay() -> Duration {
-    let stats = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let nanos = stats.split(' ').nth(1).and_then(|field| field.parse().ok());
-    Duration::from_nanos(nanos.unwrap_or(0))
+/// Returns the run delay and the number of runs of this thread, if the kernel reports them.
+fn scheduler_statistics() -> Option<(Duration, u64)> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    let mut fields = text.split_whitespace().skip(1);
+    let run_delay = Duration::from_nanos(fields.next()?.parse().ok()?);
+    Some((run_delay, fields.next()?.parse().ok()?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Returns the throttle after many adjustments on a machine whose wait for a CPU is `wait_under` a throttle.
+    fn settled(from: f64, wait_under: impl Fn(f64) -> Duration) -> f64 {
+        (0..100).fold(from, |throttle, _| adjust(throttle, wait_under(throttle)))
+    }
+
     #[test]
-    fn the_rest_grows_with_the_wait_for_a_cpu() {
-        let rest = |percent| rest_for(Duration::from_millis(percent), Duration::from_millis(100));
-        assert_eq!(
-            [0, 2, 50, 200].map(rest),
-            [Duration::ZERO, Duration::ZERO, REST_MAX / 2, REST_MAX]
-        );
+    fn the_throttle_settles_where_the_wait_meets_the_target() {
+        let wait_under = |throttle: f64| WAIT_TARGET.mul_f64(0.3 / (throttle + 0.05));
+        for from in [0.0, 1.0] {
+            assert!((settled(from, wait_under) - 0.25).abs() < 0.01);
+        }
+    }
+
+    #[test]
+    fn the_throttle_ends_on_an_idle_machine_and_is_bounded_on_a_busy_one() {
+        assert!(settled(1.0, |_| Duration::ZERO) <= 0.0);
+        assert!((settled(0.0, |_| WINDOW) - 1.0).abs() < f64::EPSILON);
     }
 }

@@ -15,7 +15,7 @@ use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::core::Core;
 use crate::core::overload::Reservation;
-use crate::core::scan;
+use crate::core::scan::{self, ScanError};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::{header, metadata, validate};
@@ -57,12 +57,14 @@ impl Kv {
         request: &pb::RangeRequest,
     ) -> Result<(pb::RangeResponse, Option<Reservation>), RpcError> {
         let core = &self.rpc.core;
+        let mut ticket = core.read_ticket(caller);
         if !request.serializable && !planted(Mutant::LocalReads) {
-            core.read_barrier().await?;
+            let queued = core.queue_read_early(caller, request, &mut ticket);
+            queued.await.map_err(ScanError::from)?;
+            core.read_barrier_for(&ticket).await?;
         }
         self.ranges.increment(1);
         let started = Instant::now();
-        let mut ticket = core.read_ticket(caller);
         let found = scan::range_with(core, caller, request, &mut ticket).await;
         self.range_times[usize::from(found.is_ok())].record(started.elapsed());
         let (mut response, revision) = found?;

@@ -21,7 +21,7 @@ use crate::base::log_throttle::LogThrottle;
 use crate::base::{core_thread, cpu_pressure, memory};
 
 pub use read::{ReadTicket, Reservation};
-pub use write::has_ranges;
+pub use write::{WriteSeat, has_ranges};
 
 /// Bytes of acquisitions, and separately of bulk writes, that a member has in flight.
 const WRITE_WINDOW_BYTES: u64 = 8 << 20;
@@ -52,6 +52,8 @@ const MEDIUM_READ: Size = Size {
     keys: 32 << 10,
     bytes: 4 << 20,
 };
+/// Number of keys between two checks of the size of a read that may have to queue.
+const PROBE_KEYS: usize = 64;
 /// Minimum number of seats for medium reads, and for large reads. There is one of each per RPC thread.
 const READ_SEATS_MIN: usize = 2;
 /// Maximum number of queued reads in each pool.
@@ -67,10 +69,15 @@ const MEMORY_DIVISOR: u64 = 16;
 
 /// A pool is overloaded, and not merely busy, if a request has waited this long for a seat.
 const OVERLOADED_WAIT: Duration = Duration::from_millis(100);
-/// Time for which a seat of an overloaded pool stays idle, if the thread spends all its time waiting for a CPU.
-const IDLE_SEAT: Duration = Duration::from_millis(500);
-/// Upper bound on that time, which guarantees bulk work some throughput.
-const IDLE_SEAT_MAX: Duration = Duration::from_millis(200);
+/// Time for which a seat of an overloaded pool stays idle at [full throttle](cpu_pressure::throttle). It guarantees bulk work some
+/// throughput.
+const IDLE_SEAT: Duration = Duration::from_millis(200);
+/// Time that a bulk read runs between two rests.
+const BURST: Duration = Duration::from_millis(2);
+/// Length of such a rest at full throttle.
+const REST: Duration = Duration::from_millis(30);
+/// Shorter delays are skipped, because the timer would round them up.
+const DELAY_MIN: Duration = Duration::from_millis(1);
 
 /// The work that a read has turned out to need.
 #[derive(Clone, Copy, Debug)]
@@ -89,6 +96,8 @@ pub struct Overload {
     responses: Pool,
     /// A Raft term, and the lowest commit latency of a bulk write in it.
     fastest_commit: Mutex<Option<(u64, Duration)>>,
+    /// The latest start of a read barrier that a queued read has passed.
+    barrier_passed: Mutex<Option<Instant>>,
     logged: LogThrottle<&'static str>,
 }
 
@@ -134,6 +143,7 @@ impl Overload {
             large_reads: pool("large reads", bulk, seats, reads(QUEUED_READS)),
             responses: pool("response bytes", bulk, budget, reads(u64::MAX)),
             fastest_commit: Mutex::default(),
+            barrier_passed: Mutex::default(),
             logged: LogThrottle::default(),
         }
     }
@@ -154,17 +164,22 @@ impl Overload {
     async fn queue_for_seat(&self, pool: &Pool, flow: Flow<'_>, cost: u64) -> Result<Permit, Shed> {
         let started = Instant::now();
         let permit = self.queue(pool, flow, cost).await?;
-        // A simulation has no connections.
         if pool.priority == Priority::Bulk
-            && flow.connection != core_thread::NO_CONNECTION
-            && self.lock_traffic.is_recent()
+            && let Some(idle) = self.throttled(flow, IDLE_SEAT)
+            && started.elapsed() >= OVERLOADED_WAIT
         {
-            let idle = IDLE_SEAT.mul_f64(cpu_pressure::share()).min(IDLE_SEAT_MAX);
-            if started.elapsed() >= OVERLOADED_WAIT {
-                tokio::time::sleep(idle).await;
-            }
+            tokio::time::sleep(idle).await;
         }
         Ok(permit)
+    }
+
+    /// Returns the part of the delay `full` that bulk work must now observe, if any.
+    fn throttled(&self, flow: Flow<'_>, full: Duration) -> Option<Duration> {
+        // A simulation has no connections.
+        let applies =
+            flow.connection != core_thread::NO_CONNECTION && self.lock_traffic.is_recent();
+        let delay = applies.then(|| full.mul_f64(cpu_pressure::throttle()));
+        delay.filter(|delay| *delay >= DELAY_MIN)
     }
 
     /// Records that a request was shed because of `limit`.

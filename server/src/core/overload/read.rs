@@ -3,15 +3,21 @@
 //! A read starts without permission. As it grows, it needs a seat, and room in the response budget before it fetches its values.
 //! If either is unavailable, the read discards its progress, queues, and starts over. A queued read thus holds no memory and pins no
 //! revision. A seated read never waits for the budget, so the pools cannot deadlock.
+//!
+//! While reads are queued, a large one joins them before its read barrier, so that shedding it costs no round trip to the leader.
 
 use std::sync::Arc;
 
+use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
+use tokio::time::Instant;
 
-use super::{MEDIUM_READ, Overload, Pool, SMALL_READ, Size, TIGHT_SMALL_BYTES, flow_of};
+use super::{
+    BURST, MEDIUM_READ, Overload, PROBE_KEYS, Pool, REST, SMALL_READ, Size, TIGHT_SMALL_BYTES,
+    flow_of,
+};
 use crate::base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
-use crate::base::{core_thread, cpu_pressure};
-use crate::core::Core;
+use crate::core::{Core, ReadError};
 
 /// A response's share of the budget. As a response extension, it lasts until the transport has written the body.
 #[derive(Clone, Debug)]
@@ -44,12 +50,75 @@ pub struct ReadTicket<'a> {
     /// Bytes that the budget could not cover at once.
     wanted_bytes: u64,
     reserved: Option<Permit>,
+    /// When the read last rested.
+    rested: Option<Instant>,
+    /// When the read began to queue, if that was before its read barrier.
+    queued_early: Option<Instant>,
 }
 
 impl Core {
     /// Returns the ticket for a read whose size the client controls.
     pub fn read_ticket<'a>(&'a self, caller: &'a Caller) -> ReadTicket<'a> {
         self.shared.overload.ticket(flow_of(caller))
+    }
+
+    /// Queues a large read for its seat ahead of its [read barrier](Self::read_barrier_for), if other reads are already queued. A
+    /// state that may be stale suffices to estimate the size.
+    ///
+    /// # Errors
+    /// The read was shed.
+    pub async fn queue_read_early(
+        &self,
+        caller: &Caller,
+        request: &RangeRequest,
+        ticket: &mut ReadTicket<'_>,
+    ) -> Result<(), Shed> {
+        let overload = &self.shared.overload;
+        let pools = [&overload.medium_reads, &overload.large_reads];
+        if request.range_end.is_empty() || !pools.iter().any(|pool| pool.semaphore.has_waiters()) {
+            return Ok(());
+        }
+        {
+            let state = self.state().read();
+            let allowed = state.may_read(Some(caller), request);
+            // The read itself reports any error.
+            let Ok(mut scan) = allowed.and_then(|()| state.begin_range(request)) else {
+                return Ok(());
+            };
+            let (mut keys, mut visited) = (0, false);
+            while !visited && !ticket.is_bulk() {
+                visited = scan.step(&state, PROBE_KEYS);
+                keys += PROBE_KEYS;
+                ticket.try_grow(keys, scan.bytes());
+            }
+        }
+        if ticket.lacks_seat() {
+            ticket.queued_early = Some(Instant::now());
+        } else {
+            // A read that need not queue must not occupy a seat during its barrier.
+            (ticket.class, ticket.seat) = (Class::Small, None);
+        }
+        ticket.wait().await
+    }
+
+    /// Like [`read_barrier`](Self::read_barrier). A read that has queued holds a seat, so it avoids the round trip if it can: any
+    /// barrier that began after the read arrived suffices.
+    ///
+    /// # Errors
+    /// See [`read_barrier`](Self::read_barrier).
+    pub async fn read_barrier_for(&self, ticket: &ReadTicket<'_>) -> Result<(), ReadError> {
+        let passed = &self.shared.overload.barrier_passed;
+        let started = match ticket.queued_early {
+            Some(arrived) if *passed.lock() > Some(arrived) => return Ok(()),
+            Some(_) => Some(Instant::now()),
+            None => None,
+        };
+        self.read_barrier().await?;
+        if started.is_some() {
+            let mut passed = passed.lock();
+            *passed = started.max(*passed);
+        }
+        Ok(())
     }
 
     /// Charges an existing response to the budget, if it is large. The response to a write cannot wait for room, but can make
@@ -164,15 +233,14 @@ impl ReadTicket<'_> {
     }
 
     /// Lets other tasks run between two steps. During lock traffic, a bulk read also makes way for other threads.
-    pub async fn pause(&self) {
-        let must_rest = self.limited.is_some_and(|(overload, flow)| {
-            // A simulation has no connections.
-            flow.connection != core_thread::NO_CONNECTION
-                && self.is_bulk()
-                && overload.lock_traffic.is_recent()
-        });
-        match must_rest.then(cpu_pressure::rest_until).flatten() {
-            Some(until) => Box::pin(tokio::time::sleep_until(until)).await,
+    pub async fn pause(&mut self) {
+        let is_due = self.is_bulk() && self.rested.is_none_or(|at| at.elapsed() >= BURST);
+        let limited = self.limited.filter(|_| is_due);
+        match limited.and_then(|(overload, flow)| overload.throttled(flow, REST)) {
+            Some(rest) => {
+                Box::pin(tokio::time::sleep(rest)).await;
+                self.rested = Some(Instant::now());
+            }
             None => tokio::task::yield_now().await,
         }
     }
