@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::connection::{Connector, Dialer, Raw, connector};
 use crate::core::{Core, RequestPolicy, call};
 use crate::endpoints::Endpoints;
+use crate::jobs::JobApi;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
 use crate::parts::Parts;
@@ -30,6 +31,7 @@ pub(crate) struct Shared {
     next_watch: AtomicU64,
     /// Channel to the lease renewal task, which is spawned on first use.
     renewals: Mutex<Option<mpsc::UnboundedSender<renewals::RenewalRequest>>>,
+    pub(crate) job_api: Mutex<JobApi>,
 }
 
 /// A client for a Baton or etcd cluster. Cloning is cheap, and clones share their connections, streams and auth token.
@@ -178,6 +180,7 @@ impl Client {
                 watches: Mutex::new(None),
                 next_watch: AtomicU64::new(0),
                 renewals: Mutex::new(None),
+                job_api: Mutex::default(),
             }),
             namespace,
         }

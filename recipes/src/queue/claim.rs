@@ -1,20 +1,21 @@
-//! Claiming jobs, and waiting for them.
+//! The portable path of claiming jobs and waiting for them.
 //!
 //! While available jobs outnumber idle workers, a worker claims one directly. Otherwise it joins a wait queue, as for a lock.
 //! Only the head of that queue scans and watches, and it leaves once it has a job, so a push wakes one worker, not the herd.
 //! The other waiters poll slowly in case the head is unresponsive.
 
 use baton_client::simulation::chance;
-use baton_client::{Get, Txn, WatchError};
+use baton_client::{Get, Txn, WatchError, pb};
 use baton_recipes_core::job_queue::policy::{BATCH_MAX, sleep_until_due, standby_interval};
-use baton_recipes_core::job_queue::{Candidate, Claimant, Claimed, Dir, Disposition};
+use baton_recipes_core::job_queue::{Candidate, Claimant, Claimed, Dir, Disposition, Keys};
 use baton_recipes_core::txn::response::{nested, pairs};
+use baton_recipes_core::txn::{if_created, if_modified, over};
 use bytes::Bytes;
 
-use super::finish::Finished;
+use super::finish::{Claim, Finished};
 use super::handle::{Queue, malformed, now};
 use super::job::Job;
-use super::scan::Scan;
+use super::scan::{Limits, Scan};
 use crate::dedup::TxnOutcome;
 use crate::hold::Kind;
 use crate::retry::{Backoff, is_transient_watch};
@@ -31,25 +32,7 @@ enum TryClaim {
 }
 
 impl Queue {
-    /// Waits for the next available job and claims it. Waiting workers are served in FIFO order.
-    ///
-    /// This is cancel safe, so it works with `tokio::time::timeout`: dropping the future leaves no claim or waiter behind.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] if the session ended, [`Error::Client`] if the server rejects a request. While the server is unreachable,
-    /// this keeps waiting for as long as the session lives.
-    #[doc(alias = "claim")]
-    pub async fn pop(&self) -> Result<Job, Error> {
-        let job = self.pop_many(1).await?.pop();
-        job.ok_or_else(|| malformed("a claimed job is missing"))
-    }
-
-    /// Waits until a job is available, then claims up to `most` jobs (maximum 60) in one request.
-    ///
-    /// # Errors
-    /// The same as [`pop`](Self::pop).
-    pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let limit = most.clamp(1, BATCH_MAX);
+    pub(super) async fn pop_portable(&self, limit: usize) -> Result<Vec<Job>, Error> {
         if let TryClaim::Jobs(jobs) = self.try_claim(limit, true).await? {
             return Ok(jobs);
         }
@@ -76,20 +59,8 @@ impl Queue {
         }
     }
 
-    /// Claims a job if one is available, without waiting. This is cancel safe.
-    ///
-    /// # Errors
-    /// The same as [`pop`](Self::pop).
-    pub async fn try_pop(&self) -> Result<Option<Job>, Error> {
-        Ok(self.try_pop_many(1).await?.pop())
-    }
-
-    /// Claims up to `most` available jobs (maximum 60) in one request, without waiting.
-    ///
-    /// # Errors
-    /// The same as [`pop`](Self::pop).
-    pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        match self.try_claim(most.clamp(1, BATCH_MAX), false).await? {
+    pub(super) async fn try_pop_portable(&self, limit: usize) -> Result<Vec<Job>, Error> {
+        match self.try_claim(limit, false).await? {
             TryClaim::Jobs(jobs) => Ok(jobs),
             TryClaim::Empty(_) => Ok(Vec::new()),
         }
@@ -98,25 +69,35 @@ impl Queue {
     /// Claims up to `limit` jobs. With `yield_to_waiters`, claims only if available jobs outnumber idle workers.
     async fn try_claim(&self, limit: usize, yield_to_waiters: bool) -> Result<TryClaim, Error> {
         let inner = &self.inner;
+        let mut has_promoted = false;
         loop {
-            let scan = inner.scan(limit * inner.spread.get()).await?;
-            // One promoting task per process is enough, unless there is nothing else to do.
+            let mut scan = inner.scan(limit * inner.spread.get()).await?;
+            if scan.limits.slots() == 0 {
+                return Ok(TryClaim::Empty(Scan { due: None, ..scan }));
+            }
+            // One promoting task per process, and one batch per call, is enough unless there is nothing else to do.
             let promoting = inner.promoting.try_lock();
-            if scan.is_due() && (promoting.is_ok() || scan.available.is_empty()) {
+            if scan.is_due() && ((promoting.is_ok() && !has_promoted) || scan.available.is_empty())
+            {
                 inner.promote_due().await?;
+                has_promoted = true;
                 continue;
             }
             drop(promoting);
             let spoken_for = if yield_to_waiters { scan.waiting } else { 0 };
-            if scan.available.len() <= spoken_for {
+            if scan.available.len().min(scan.limits.slots()) <= spoken_for {
                 return Ok(TryClaim::Empty(scan));
             }
-            let (queue, chosen) = (
-                self.clone(),
-                choose(scan.available, limit, inner.spread.get()),
+            let limit = limit.min(scan.limits.slots());
+            let chosen = choose(
+                std::mem::take(&mut scan.available),
+                limit,
+                inner.spread.get(),
             );
+            let queue = self.clone();
             // The task outlives a cancelled call, and releases the jobs by dropping them.
-            let jobs = run_detached(async move { queue.claim(chosen, limit == 1).await }).await?;
+            let jobs =
+                run_detached(async move { queue.claim(chosen, limit == 1, &scan).await }).await?;
             // Each lost race leaves fewer available jobs, so the loop ends.
             if !jobs.is_empty() {
                 return Ok(TryClaim::Jobs(jobs));
@@ -133,7 +114,7 @@ impl Queue {
             };
             let until_due = scan.due.map(|due| sleep_until_due(due, now()));
             let woken = tokio::select! {
-                changed = self.inner.wait_for_change(scan.revision) => changed,
+                changed = self.inner.wait_for_change(&scan) => changed,
                 () = tokio::time::sleep(until_due.unwrap_or_default()), if until_due.is_some() => Ok(()),
             };
             match woken {
@@ -169,52 +150,76 @@ impl Queue {
         }
     }
 
-    /// Claims the candidates that are still available, or only the first of those. Dead-letters jobs without attempts left.
-    async fn claim(&self, candidates: Vec<Candidate>, only_one: bool) -> Result<Vec<Job>, Error> {
+    /// Claims the candidates that are still available, or only the first of those. A job that earlier workers have abandoned may
+    /// move to retry backoff or the dead-letter queue instead.
+    async fn claim(
+        &self,
+        candidates: Vec<Candidate>,
+        only_one: bool,
+        scan: &Scan,
+    ) -> Result<Vec<Job>, Error> {
         let inner = &self.inner;
         let ids = candidates.iter().map(|job| inner.job_id(&job.key));
         let ids = ids.collect::<Result<Vec<_>, Error>>()?;
-        let (revision, claims) = self.send_claims(&candidates, only_one).await?;
+        let conditions = conditions(&inner.keys, &scan.limits, scan.revision);
+        let Some((revision, claims)) = self.send_claims(&candidates, only_one, conditions).await?
+        else {
+            return Ok(Vec::new());
+        };
         inner.spread.record(match only_one {
             true => usize::from(claims.first().is_some_and(Option::is_some)),
             false => claims.iter().flatten().count(),
         });
         let token = Token::from_revision(revision);
         let token = token.ok_or_else(|| malformed("a claim has no revision"))?;
-        let mut jobs = Vec::new();
+        let policy = self.effective(scan.limits.policy);
+        let (mut jobs, mut overdue) = (Vec::new(), Vec::new());
         for (id, claimed) in ids.into_iter().zip(claims) {
             let Some(claimed) = claimed else { continue };
-            let Some(dead) = claimed.exhausted(self.settings.attempts, now()) else {
-                jobs.push(Job::new(self.clone(), id, token, claimed));
-                continue;
+            let (held, disposition) = (
+                claimed.job.clone(),
+                claimed.overdue(&policy, now(), chance()),
+            );
+            // An overdue job is a `Job` too, so that an error releases it.
+            let job = Job::new(Claim::portable(self.clone(), id, token, claimed, policy));
+            match disposition {
+                Some(disposition) => overdue.push((job, held, disposition)),
+                None => jobs.push(job),
+            }
+        }
+        for (job, held, disposition) in overdue {
+            let dead = match &disposition {
+                Disposition::Dead(dead) => {
+                    Some((dead.failures, dead.error.clone().unwrap_or_default()))
+                }
+                _ => None,
             };
-            let (attempts, reason) = (dead.failures, dead.error.clone().unwrap_or_default());
-            if let Finished::At(_) = inner
-                .finish_one(claimed.job, Disposition::Dead(dead))
-                .await?
-            {
-                tracing::warn!(queue = self.name(), job = %id, "job dead-lettered after {attempts} attempts: {reason}");
+            let finished = inner.finish_one(held, disposition).await?;
+            job.settle();
+            if let (Finished::At(_), Some((attempts, reason))) = (finished, dead) {
+                tracing::warn!(queue = self.name(), job = %job.id(), "job dead-lettered after {attempts} attempts: {reason}");
             }
         }
         Ok(jobs)
     }
 
-    /// Runs the claim transaction. Returns its revision and the result for each candidate.
+    /// Runs the claim transaction. Returns its revision and the result for each candidate, or `None` if a condition failed.
     async fn send_claims(
         &self,
         candidates: &[Candidate],
         only_one: bool,
-    ) -> Result<(i64, Vec<Option<Claimed>>), Error> {
+        conditions: Vec<pb::Compare>,
+    ) -> Result<Option<(i64, Vec<Option<Claimed>>)>, Error> {
         let inner = &self.inner;
         let claimant = Claimant {
             lease: inner.session.id().lease(),
             label: &Bytes::copy_from_slice(inner.session.label().as_bytes()),
-            counts_attempts: self.settings.attempts.is_some(),
+            counts_attempts: true,
         };
         let claims = candidates.iter().map(|job| Txn {
             request: job.claim(&inner.keys, claimant),
         });
-        let txn = match only_one {
+        let mut txn = match only_one {
             // Each alternative is nested in the failure branch of its predecessor.
             true => {
                 let first = claims.rev().reduce(|next, claim| claim.or_else(next));
@@ -222,15 +227,19 @@ impl Queue {
             }
             false => claims.fold(Txn::new(), Txn::then),
         };
+        txn.request.compare = conditions;
         let (outcome, response) = inner
             .lanes
             .run_with_response(inner.session(), txn, true)
             .await?;
-        let TxnOutcome::Done(revision @ 1..) = outcome else {
-            return Err(malformed("an unconditional claim transaction failed"));
+        let TxnOutcome::Done(revision) = outcome else {
+            return Ok(None);
         };
         let Some(response) = response else {
-            return Ok((revision, self.recover_claims(candidates, revision).await?));
+            return Ok(Some((
+                revision,
+                self.recover_claims(candidates, revision).await?,
+            )));
         };
         let mut parent = Some(&response);
         let claims = candidates.iter().enumerate().map(|(index, job)| {
@@ -241,7 +250,7 @@ impl Queue {
             parent = claim.filter(|claim| !claim.succeeded);
             job.claimed(claim?, revision)
         });
-        Ok((revision, claims.collect()))
+        Ok(Some((revision, claims.collect())))
     }
 
     /// Reads the results of a claim transaction that committed at `revision` but whose response was lost.
@@ -273,6 +282,23 @@ impl Queue {
         }
         Ok(claims)
     }
+}
+
+/// Returns the conditions under which `limits`, as read at `revision`, still allow a claim.
+fn conditions(keys: &Keys, limits: &Limits, revision: i64) -> Vec<pb::Compare> {
+    let mut conditions = vec![
+        if_created(&keys.paused(), 0),
+        if_modified(&keys.policy(), limits.policy_revision),
+    ];
+    if limits.policy.concurrency.is_some() {
+        // A condition cannot count keys. Without a new claim, however, the count can only have fallen.
+        let claims = keys.all(Dir::Claim);
+        conditions.push(pb::Compare {
+            result: pb::compare::CompareResult::Less.into(),
+            ..over(if_created(&claims.key, revision + 1), claims.range_end)
+        });
+    }
+    conditions
 }
 
 /// Picks a random one of the first `spread` batches of `limit` jobs. A single job comes with random alternatives.

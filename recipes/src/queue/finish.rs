@@ -1,14 +1,247 @@
-//! Executes the transactions that end a claim.
+//! A claim, and the requests that fail or release it.
 
-use baton_client::{Get, Txn};
-use baton_recipes_core::job_queue::{Disposition, Finish, HeldJob, Shape, finish};
+use std::time::{Duration, SystemTime};
+
+use baton_client::simulation::chance;
+use baton_client::{Get, Txn, pb, v1};
+use baton_recipes_core::job_queue::{
+    Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, Policy, Shape, finish,
+};
 use baton_recipes_core::txn::response::pairs;
+use bytes::Bytes;
 
-use super::handle::Inner;
+use super::handle::{Inner, Queue, after, malformed, now};
 use super::id::JobId;
-use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::response::revision;
+use crate::wall_clock::{millis, system_time};
+use crate::{Error, Fence, Token};
+
+/// The outcome of a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Failed {
+    /// The job is retried at this time or soon after.
+    #[doc(alias = "Retry")]
+    Again(SystemTime),
+    /// The job has been [dead-lettered](Queue::dead_jobs).
+    Dead,
+}
+
+impl Failed {
+    fn again_at(due: u64) -> Self {
+        Self::Again(system_time(Duration::from_millis(due)))
+    }
+}
+
+/// How to continue after a failed attempt.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Retry {
+    ByPolicy,
+    After(Duration),
+    Never,
+}
+
+/// A worker's claim on a job. Dropping it does not release the job.
+pub(super) struct Claim {
+    pub queue: Queue,
+    pub id: JobId,
+    pub token: Token,
+    pub payload: Bytes,
+    pub attempt: u32,
+    pub metadata: JobMetadata,
+    /// The policy at the time of the claim, with the handle's overrides.
+    pub policy: Policy,
+    /// `None` if the server made the claim.
+    held: Option<HeldJob>,
+}
+
+impl Claim {
+    pub(super) fn portable(
+        queue: Queue,
+        id: JobId,
+        token: Token,
+        claimed: Claimed,
+        policy: Policy,
+    ) -> Self {
+        Self {
+            queue,
+            id,
+            token,
+            payload: claimed.payload,
+            attempt: claimed.job.attempt,
+            metadata: claimed.job.metadata.clone(),
+            policy,
+            held: Some(claimed.job),
+        }
+    }
+
+    pub(super) fn from_proto(queue: Queue, job: v1::Job, policy: Policy) -> Result<Self, Error> {
+        let text = |text: String| Some(text).filter(|text| !text.is_empty());
+        let token = Token::from_revision(job.fencing_token);
+        Ok(Self {
+            id: JobId::from_string(job.id)
+                .ok_or_else(|| malformed("a claimed job has an invalid ID"))?,
+            token: token.ok_or_else(|| malformed("a claimed job has no fencing token"))?,
+            payload: match job.content {
+                Some(v1::job::Content::Text(text)) => text.into(),
+                Some(v1::job::Content::Data(data)) => data,
+                None => Bytes::new(),
+            },
+            attempt: job.attempt.max(1),
+            metadata: JobMetadata {
+                error: text(job.last_error),
+                group: text(job.group),
+                key: text(job.key),
+                ..JobMetadata::default()
+            },
+            queue,
+            policy,
+            held: None,
+        })
+    }
+
+    pub(super) fn key(&self) -> String {
+        self.queue.inner.keys.path(Dir::Claim, self.id.as_str())
+    }
+
+    pub(super) fn fence(&self) -> Fence {
+        Fence {
+            name: format!("{}/{}", self.queue.name(), self.id),
+            key: self.key(),
+            token: self.token,
+            session: self.queue.inner.session.id(),
+        }
+    }
+
+    pub(super) fn stale(&self) -> Error {
+        Error::Stale {
+            fence: self.fence(),
+        }
+    }
+
+    pub(super) fn time_limit(&self) -> Option<Duration> {
+        let limit = self.policy.time_limit_ms?;
+        Some(Duration::from_millis(limit.into()))
+    }
+
+    /// Returns the state that a portable transaction needs. If the claim is gone, the state is arbitrary, and the transaction's
+    /// condition fails.
+    pub(super) async fn held(&self) -> Result<HeldJob, Error> {
+        if let Some(held) = &self.held {
+            return Ok(held.clone());
+        }
+        let (session, read) = (self.queue.inner.session(), self.read_request());
+        Ok(self.parse_held(&session.retry_txn("read claimed job", &read).await?))
+    }
+
+    fn read_request(&self) -> Txn {
+        let get = |dir| Get::key(self.queue.inner.keys.path(dir, self.id.as_str()));
+        Txn::new()
+            .then(get(Dir::Job).keys_only())
+            .then(get(Dir::Item))
+            .then(get(Dir::Attempt).keys_only())
+    }
+
+    fn parse_held(&self, response: &pb::TxnResponse) -> HeldJob {
+        let [plain, item, attempt] = std::array::from_fn(|index| pairs(response, index).first());
+        HeldJob::new(
+            self.id.to_string(),
+            self.token.revision(),
+            plain.map(|_| self.payload.clone()),
+            item.map(|item| JobMetadata::decode(&item.value))
+                .unwrap_or_default(),
+            attempt,
+        )
+    }
+
+    /// Reports a failed attempt.
+    pub(super) async fn fail(&self, reason: &str, retry: Retry) -> Result<Failed, Error> {
+        let inner = &self.queue.inner;
+        if inner.has_job_api().await?
+            && let Some(response) = inner.fail_job(&self.fail_request(reason, retry)).await?
+        {
+            let response = response.ok_or_else(|| self.stale())?;
+            return Ok(match response.dead {
+                true => Failed::Dead,
+                false => Failed::again_at(now().saturating_add(response.retry_ms)),
+            });
+        }
+        let held = self.held().await?;
+        let delay = match retry {
+            Retry::After(delay) => Some(delay),
+            Retry::ByPolicy if !held.is_last_attempt(self.policy.attempts) => {
+                Some(self.policy.retry_delay(held.attempt, chance()))
+            }
+            Retry::ByPolicy | Retry::Never => None,
+        };
+        let (disposition, failed) = match delay.map(after) {
+            Some(due) => (held.retry(reason, due), Failed::again_at(due)),
+            None => (held.dead_letter(reason, now()), Failed::Dead),
+        };
+        match inner.finish_one(held, disposition).await? {
+            Finished::At(_) => Ok(failed),
+            Finished::Lost(_) => Err(self.stale()),
+        }
+    }
+
+    /// Leaves to the server's current policy whatever the handle does not override.
+    fn fail_request(&self, reason: &str, retry: Retry) -> v1::FailJobRequest {
+        let overrides = &self.queue.overrides;
+        let (attempts, retry_ms) = match retry {
+            Retry::ByPolicy => {
+                let backoff = |_| self.policy.retry_ms(self.attempt, chance());
+                (
+                    overrides.attempts.unwrap_or(0),
+                    overrides.backoff_ms.map(backoff),
+                )
+            }
+            Retry::After(delay) => (u32::MAX, Some(millis(delay))),
+            Retry::Never => (1, None),
+        };
+        v1::FailJobRequest {
+            queue: self.queue.name().to_owned(),
+            id: self.id.to_string(),
+            fencing_token: self.token.revision(),
+            // The server stores less than this, and would refuse a very long request.
+            reason: reason.chars().take(4096).collect(),
+            attempts,
+            retry_ms,
+        }
+    }
+
+    /// Releases the claim, retrying for as long as the session lives. If the release is not confirmed within the session's margin,
+    /// renewals pause until it is, so that the claim expires with the session.
+    pub(super) async fn release(&self) -> Result<(), Error> {
+        let inner = &self.queue.inner;
+        let client = inner.session.client();
+        let release = || async {
+            let request = match &self.held {
+                Some(held) => held.release(&inner.keys),
+                None => self
+                    .parse_held(&client.txn(self.read_request()).await?)
+                    .release(&inner.keys),
+            };
+            client.txn(Txn { request }).await
+        };
+        inner.session().until_settled(release).await.map(drop)
+    }
+
+    /// Ends a claim whose worker cannot be told the result: fails the job for `reason` if there is one, and otherwise releases it.
+    pub(super) async fn give_up(&self, reason: Option<&str>) {
+        let (queue, job) = (self.queue.name(), &self.id);
+        if let Some(reason) = reason {
+            let failed = self.fail(reason, Retry::ByPolicy).await;
+            tracing::warn!(queue, %job, "{reason}: {failed:?}");
+            if matches!(failed, Ok(_) | Err(Error::Stale { .. })) {
+                return;
+            }
+        }
+        if let Err(error) = self.release().await {
+            tracing::debug!(queue, %job, "cannot release the job; it is requeued when its session ends: {error}");
+        }
+    }
+}
 
 /// The result of finishing a batch of jobs.
 #[derive(Debug, PartialEq, Eq)]
@@ -77,16 +310,6 @@ impl Inner {
                 return Err(self.foreign_key(&member.key));
             }
         }
-        Ok(())
-    }
-
-    /// Releases a claim, retrying for as long as the session lives. If the release is not confirmed within the session's margin,
-    /// renewals pause until it is, so that the claim expires with the session.
-    pub(super) async fn release(&self, job: &HeldJob) -> Result<(), Error> {
-        let request = job.release(&self.keys);
-        let txn = Txn { request };
-        let release = || self.session.client().txn(txn.clone());
-        self.session().until_settled(release).await?;
         Ok(())
     }
 }

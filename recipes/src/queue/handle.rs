@@ -2,17 +2,22 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicUsize};
+use std::sync::atomic::{AtomicI64, AtomicU16, AtomicUsize};
 use std::time::Duration;
 
-use baton_recipes_core::job_queue::Keys;
-use baton_recipes_core::job_queue::policy::{Backoff, DEFAULT_PRIORITY, Spread};
+use baton_client::mvccpb::KeyValue;
+use baton_recipes_core::job_queue::policy::{DEFAULT_PRIORITY, Spread};
+use baton_recipes_core::job_queue::{Keys, Policy};
+use tokio::sync::Semaphore;
 
 use super::id::JobId;
 use super::view::{self, QueueView};
 use crate::dedup::Lanes;
 use crate::session::Shared;
-use crate::{Error, Session, wall_clock};
+use crate::{Error, Name, Session, wall_clock};
+
+/// Maximum estimated size of a request with more than one job.
+pub(super) const BYTES_MAX: usize = 1 << 20;
 
 /// A priority job queue with at-least-once delivery. Jobs of equal priority are delivered in FIFO order.
 ///
@@ -22,27 +27,24 @@ use crate::{Error, Session, wall_clock};
 ///
 /// Cloning is cheap. The [`Session`] deduplicates retried pushes and expires the claims of a dead worker.
 ///
-/// [`attempts`](Self::attempts), [`backoff`](Self::backoff), [`time_limit`](Self::time_limit) and
-/// [`capacity`](Self::capacity) apply to this handle and its clones. They are not stored in the queue, so use the same
-/// settings in every program.
+/// The handle follows the policy that is stored with the queue. [`attempts`](Self::attempts), [`backoff`](Self::backoff) and
+/// [`time_limit`](Self::time_limit) override the policy for this handle and its clones, and [`capacity`](Self::capacity) can
+/// lower it.
 #[derive(Clone)]
 pub struct Queue {
     pub(super) inner: Arc<Inner>,
-    pub(super) settings: Settings,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Settings {
-    pub attempts: Option<u32>,
-    pub backoff: Backoff,
-    pub time_limit: Option<Duration>,
-    pub capacity: Option<u64>,
+    pub(super) overrides: Arc<Policy>,
 }
 
 pub(super) struct Inner {
     pub session: Session,
     pub keys: Keys,
+    /// The right to use the session's position in the wait queue of idle workers.
+    pub turns: Arc<Semaphore>,
+    // Only the portable path uses the remaining fields.
     pub lanes: Lanes,
+    /// The mod revision of the stored policy when it was last seen without a capacity, or -1 if it has one.
+    pub unbounded_policy: AtomicI64,
     pub hints: ScanHints,
     pub spread: Spread,
     /// Held while promoting delayed jobs.
@@ -75,10 +77,13 @@ impl Session {
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
+        let keys = view::keys_of(&name.into())?;
         Ok(Queue {
             inner: Arc::new(Inner {
                 session: self.clone(),
-                keys: view::keys_of(&name.into())?,
+                turns: self.shared().turns(&Name::from(keys.line())),
+                keys,
+                unbounded_policy: AtomicI64::new(0),
                 lanes: Lanes::default(),
                 hints: ScanHints {
                     claims: AtomicUsize::new(0),
@@ -88,7 +93,7 @@ impl Session {
                 spread: Spread::default(),
                 promoting: tokio::sync::Mutex::default(),
             }),
-            settings: Settings::default(),
+            overrides: Arc::default(),
         })
     }
 }
@@ -102,49 +107,57 @@ impl Queue {
         self.inner.keys.name()
     }
 
-    pub(super) fn view(&self) -> QueueView {
+    /// Returns a handle for inspecting and managing this queue.
+    pub fn view(&self) -> QueueView {
         QueueView {
             client: self.inner.session.client().clone(),
             keys: self.inner.keys.clone(),
         }
     }
 
-    /// Sets the maximum number of attempts, after which a job is [dead-lettered](Self::dead_jobs). By default there is no limit.
+    /// Sets the maximum number of attempts, after which a job is [dead-lettered](Self::dead_jobs). The default is that of the
+    /// queue's policy, or no limit.
     ///
     /// An attempt counts if it [fails](crate::Job::fail), or if its worker dies, loses its session or exceeds the
     /// [visibility timeout](Self::time_limit). Releasing a job does not count.
     #[must_use]
     pub fn attempts(mut self, most: u32) -> Self {
-        self.settings.attempts = Some(most.max(1));
+        Arc::make_mut(&mut self.overrides).attempts = Some(most.max(1));
         self
     }
 
-    /// Sets the retry delay of a [failed](crate::Job::fail) job. It starts at `first` and doubles up to `longest`, with ±25%
-    /// jitter. The defaults are one second and ten minutes.
+    /// Sets the retry delay of a [failed](crate::Job::fail) job. It starts at `first` and doubles up to `longest`, with
+    /// jitter. The defaults are those of the queue's policy, or one second and ten minutes.
     #[must_use]
     pub fn backoff(mut self, first: Duration, longest: Duration) -> Self {
-        self.settings.backoff = Backoff {
-            first,
-            max: longest,
-        };
+        let overrides = Arc::make_mut(&mut self.overrides);
+        overrides.backoff_ms = Some(wall_clock::millis(first));
+        overrides.backoff_max_ms = Some(wall_clock::millis(longest));
         self
     }
 
     /// Sets the visibility timeout. A worker loses a job this long after its last [heartbeat](crate::Job::heartbeat), and the
-    /// attempt counts as [failed](crate::Job::fail). By default a worker keeps a job for as long as its session lives.
+    /// attempt counts as [failed](crate::Job::fail). The default is that of the queue's policy. Without one, a worker
+    /// keeps a job for as long as its session lives.
     #[must_use]
     #[doc(alias = "visibility_timeout")]
     pub fn time_limit(mut self, limit: Duration) -> Self {
-        self.settings.time_limit = Some(limit);
+        let millis = u32::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
+        Arc::make_mut(&mut self.overrides).time_limit_ms = Some(millis);
         self
     }
 
-    /// Rejects a push with [`Error::Full`] if the queue would exceed this many jobs, claimed ones included. The check is not
-    /// atomic, so concurrent pushes can exceed the capacity.
+    /// Rejects a push with [`Error::Full`] if the queue would exceed this many jobs, claimed ones included. A lower capacity in
+    /// the queue's policy still applies. On etcd the check is not atomic, so concurrent pushes can exceed the capacity.
     #[must_use]
     pub fn capacity(mut self, most: u64) -> Self {
-        self.settings.capacity = Some(most);
+        Arc::make_mut(&mut self.overrides).capacity = Some(most);
         self
+    }
+
+    /// Combines the stored policy with this handle's overrides.
+    pub(super) fn effective(&self, stored: Policy) -> Policy {
+        stored.with_overrides(*self.overrides)
     }
 }
 
@@ -160,6 +173,12 @@ impl Inner {
     pub(super) fn foreign_key(&self, key: &[u8]) -> Error {
         view::foreign_key(&self.keys, key)
     }
+}
+
+/// Parses the result of reading the policy key. Returns the policy and its mod revision, which is 0 if there is none.
+pub(super) fn stored_policy(found: &[KeyValue]) -> (Policy, i64) {
+    let parse = |key: &KeyValue| (Policy::decode(&key.value), key.mod_revision);
+    found.first().map(parse).unwrap_or_default()
 }
 
 pub(super) fn malformed(what: &str) -> Error {

@@ -2,10 +2,12 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::{Duration, SystemTime};
 
 use baton_recipes_core::job_queue::id;
 
 use crate::Error;
+use crate::wall_clock::system_time;
 
 /// The id of a job: its priority and a name that is unique within the queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -15,16 +17,18 @@ pub struct JobId {
 }
 
 impl JobId {
-    pub(super) fn new(priority: u16, random: u64, index: Option<usize>) -> Self {
-        let text = id::new(priority, random, index);
+    pub(super) fn new(priority: u16, now: u64, random: u64, index: Option<usize>) -> Self {
+        let text = id::timed(priority, now, random, index);
         Self { priority, text }
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
-        Some(Self {
-            priority: id::priority(text)?.try_into().ok()?,
-            text: text.to_owned(),
-        })
+        Self::from_string(text.to_owned())
+    }
+
+    pub(super) fn from_string(text: String) -> Option<Self> {
+        let priority = id::priority(&text)?.try_into().ok()?;
+        Some(Self { priority, text })
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -35,9 +39,15 @@ impl JobId {
     pub fn priority(&self) -> u16 {
         self.priority
     }
+
+    /// When the job was pushed, by the clock of the member or, on etcd, of the producer. `None` if the job was pushed by a client
+    /// that does not record the time.
+    pub fn enqueued(&self) -> Option<SystemTime> {
+        id::enqueued_ms(&self.text).map(|millis| system_time(Duration::from_millis(millis)))
+    }
 }
 
-/// Formats the id as it appears in keys: `01000/694d7b1c-3`.
+/// Formats the id as it appears in keys: `01000/19b5a3c0e21-694d7b1c03af`.
 impl fmt::Display for JobId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)

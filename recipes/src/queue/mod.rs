@@ -1,6 +1,10 @@
-//! The job queue, over any etcd v3 server. [`baton_recipes_core::job_queue`] defines the keys and transactions. This module
-//! scans for available jobs, waits for them, and retries requests so that each transaction takes effect once.
+//! The job queue. [`baton_recipes_core::job_queue`] defines its keys and rules.
+//!
+//! Each operation takes one of two paths over the same keys. The *server path* (`rpc`) calls the job RPCs of `baton.v1`. The
+//! *portable path* works on any etcd v3 server: it scans for available jobs (`scan`), claims them with guarded transactions
+//! (`claim`), and deduplicates retries with lanes.
 
+mod ack;
 mod claim;
 mod dead_letter;
 mod finish;
@@ -8,14 +12,20 @@ mod handle;
 mod id;
 mod inspect;
 mod job;
+mod monitor;
+mod pop;
 mod push;
+mod rpc;
 mod scan;
 mod view;
+mod worker;
 
 pub use dead_letter::DeadJob;
+pub use finish::Failed;
 pub use handle::Queue;
 pub use id::JobId;
 pub use inspect::{ClaimInfo, QueueCounts, QueueInfo, Waiting};
-pub use job::{Failed, Job};
+pub use job::Job;
 pub use push::{NewJob, Pushed};
 pub use view::QueueView;
+pub use worker::{ActiveJob, Settled, Stop, Verdict, Worker};

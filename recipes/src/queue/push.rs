@@ -1,23 +1,26 @@
 //! Pushing jobs.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 use baton_client::simulation::chance;
-use baton_client::{Get, Op, Txn};
+use baton_client::{Code, Get, Op, Refusal, Txn, v1};
 use baton_recipes_core::job_queue::{self, Batch, Dir, InvalidJob, duplicate_of, stats};
 use baton_recipes_core::txn::response::pairs;
+use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
 
-use super::handle::{Inner, Queue, after, malformed};
+use super::handle::{BYTES_MAX, Inner, Queue, after, malformed, now, stored_policy};
 use super::id::JobId;
+use super::rpc::is_refusal;
 use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::name::check_segment;
 use crate::task::run_detached;
 use crate::wall_clock::{millis, unix_time};
 
-/// Maximum total payload size of a request with more than one job.
-pub(super) const BYTES_MAX: usize = 1 << 20;
+/// Maximum jobs in one `PushJobs` call, so that the server can remember its response for a retry.
+const CALL_JOBS_MAX: usize = 4000;
 
 /// A job to [push](Queue::push): a payload and its options. Any bytes convert into a job with default options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +68,29 @@ impl NewJob {
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.0.metadata.key = Some(key.into());
         self
+    }
+
+    /// Estimates the bytes that the job adds to a transaction, which repeats its keys.
+    fn size(&self, queue: &str) -> usize {
+        let names = [&self.0.metadata.group, &self.0.metadata.key];
+        let names: usize = names.into_iter().flatten().map(String::len).sum();
+        let keys = if names > 0 || self.0.due.is_some() {
+            6
+        } else {
+            1
+        };
+        self.0.payload.len() + keys * (names + queue.len() + 100)
+    }
+
+    fn to_proto(&self) -> v1::NewJob {
+        let job = &self.0;
+        v1::NewJob {
+            content: Some(v1::new_job::Content::Data(job.payload.clone())),
+            priority: Some(job.priority.into()),
+            delay_ms: job.due.map_or(0, |due| due.saturating_sub(now())),
+            group: job.metadata.group.clone().unwrap_or_default(),
+            key: job.metadata.key.clone().unwrap_or_default(),
+        }
     }
 
     fn validate(&self) -> Result<(), Error> {
@@ -122,10 +148,12 @@ impl Queue {
         self.push(NewJob::new(payload).priority(priority)).await
     }
 
-    /// Pushes jobs in order, in atomic batches of up to 60. Jobs of the same [group](NewJob::group) go in separate batches.
+    /// Pushes jobs in order, in atomic batches. On Baton, a batch has up to 4000 jobs and 1 MiB. On etcd, it has up to 60 jobs, of
+    /// which no two share a [group](NewJob::group) or a key.
     ///
     /// # Errors
-    /// The same as [`push`](Self::push). Earlier batches may have been pushed.
+    /// The same as [`push`](Self::push). No job is pushed if one is invalid or if they do not all fit the capacity.
+    /// [`Error::PartlyPushed`], which lists the pushed jobs, if a batch other than the first fails.
     pub async fn push_all<J: Into<NewJob>>(
         &self,
         jobs: impl IntoIterator<Item = J>,
@@ -134,50 +162,160 @@ impl Queue {
         jobs.iter().try_for_each(NewJob::validate)?;
         let queue = self.clone();
         run_detached(async move {
-            queue.check_capacity(jobs.len()).await?;
             let mut pushed = Vec::with_capacity(jobs.len());
             while pushed.len() < jobs.len() {
-                let rest = &jobs[pushed.len()..];
-                pushed.extend(queue.inner.push_batch(&rest[..batch_len(rest)]).await?);
+                match queue
+                    .push_batch(&jobs[pushed.len()..], pushed.is_empty())
+                    .await
+                {
+                    Ok(batch) => pushed.extend(batch),
+                    Err(error) if pushed.is_empty() => return Err(error),
+                    Err(error) => {
+                        let (total, source) = (jobs.len(), Box::new(error));
+                        return Err(Error::PartlyPushed {
+                            pushed,
+                            total,
+                            source,
+                        });
+                    }
+                }
             }
             Ok(pushed)
         })
         .await
     }
 
-    async fn check_capacity(&self, more: usize) -> Result<(), Error> {
-        let Some(capacity) = self.settings.capacity else {
-            return Ok(());
-        };
-        let jobs = self.len().await?;
-        if stats::has_room(jobs, more, capacity) {
-            return Ok(());
+    /// Pushes as many of `jobs` as go in one request. The first batch of a call checks that all of them fit the capacity.
+    async fn push_batch(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
+        if self.inner.has_job_api().await? {
+            let batch = &jobs[..fitting(self.name(), jobs, CALL_JOBS_MAX)];
+            // To the server, a capacity of 0 means none.
+            if is_first && (batch.len() < jobs.len() || self.overrides.capacity == Some(0)) {
+                Box::pin(self.check_capacity(jobs.len())).await?;
+            }
+            if let Some(pushed) = self.push_on_server(batch).await? {
+                return Ok(pushed);
+            }
         }
-        Err(Error::Full {
+        Box::pin(self.push_portable(jobs, is_first)).await
+    }
+
+    async fn push_on_server(&self, jobs: &[NewJob]) -> Result<Option<Vec<Pushed>>, Error> {
+        let request = v1::PushJobsRequest {
+            queue: self.name().to_owned(),
+            jobs: jobs.iter().map(NewJob::to_proto).collect(),
+            capacity: self.overrides.capacity.unwrap_or(0),
+        };
+        let is_full = |it: &Refusal| {
+            it.code == Code::ResourceExhausted
+                && it.message.starts_with("baton: the queue has no room")
+        };
+        let response = match self.inner.push_jobs(&request).await {
+            Ok(Some(response)) => response,
+            Ok(None) => return Ok(None),
+            Err(error) if is_refusal(&error, is_full) => {
+                // The refusal does not have the numbers.
+                let (jobs, capacity) = Box::pin(self.read_capacity()).await.or(Err(error))?;
+                return Err(self.full(jobs, capacity.unwrap_or(jobs)));
+            }
+            Err(error) => return Err(error),
+        };
+        let pushed = response.jobs.into_iter().map(|job| {
+            let (id, is_new) = (JobId::from_string(job.id)?, !job.existed);
+            Some(Pushed { id, is_new })
+        });
+        match pushed.collect::<Option<Vec<_>>>() {
+            Some(pushed) if pushed.len() == jobs.len() => Ok(Some(pushed)),
+            _ => Err(malformed(
+                "the push response does not have an ID for each job",
+            )),
+        }
+    }
+
+    async fn push_portable(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
+        let inner = &self.inner;
+        let batch = &jobs[..transaction_len(self.name(), jobs)];
+        if is_first {
+            // A condition on the policy saves the read while the queue has no capacity.
+            let policy = inner.unbounded_policy.load(Relaxed);
+            if policy >= 0
+                && self.overrides.capacity.is_none()
+                && let Some(pushed) = inner.run_push(batch, Some(policy)).await?
+            {
+                return Ok(pushed);
+            }
+            self.check_capacity(jobs.len()).await?;
+        }
+        let pushed = inner.run_push(batch, None).await?;
+        pushed.ok_or_else(|| malformed("an unconditional push transaction failed"))
+    }
+
+    async fn check_capacity(&self, more: usize) -> Result<(), Error> {
+        match self.read_capacity().await? {
+            (jobs, Some(capacity)) if !stats::has_room(jobs, more, capacity) => {
+                Err(self.full(jobs, capacity))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the queue's length, and its capacity for this handle.
+    async fn read_capacity(&self) -> Result<(u64, Option<u64>), Error> {
+        let inner = &self.inner;
+        let mut request = stats::len_request(&inner.keys);
+        request.success.push(get(&inner.keys.policy()));
+        let response = inner
+            .session()
+            .retry_txn("read the queue's capacity", &Txn { request })
+            .await?;
+        let (stored, revision) = stored_policy(pairs(&response, stats::LEN_OPS));
+        inner
+            .unbounded_policy
+            .store(stored.capacity.map_or(revision, |_| -1), Relaxed);
+        Ok((stats::len(&response), self.effective(stored).capacity))
+    }
+
+    fn full(&self, jobs: u64, capacity: u64) -> Error {
+        Error::Full {
             queue: self.name().to_owned(),
             jobs,
             capacity,
-        })
+        }
     }
 }
 
-/// Returns how many of the first jobs go in one request.
-fn batch_len(jobs: &[NewJob]) -> usize {
-    let (mut batch, mut bytes) = (Batch::default(), 0);
-    let fitting = jobs.iter().take_while(|NewJob(job)| {
-        bytes += job.payload.len();
-        bytes <= BYTES_MAX && batch.add(job) == Some(false)
+/// Returns how many of the first jobs, up to `most`, fit the size of a request.
+fn fitting(queue: &str, jobs: &[NewJob], most: usize) -> usize {
+    let mut bytes = 0;
+    let fitting = jobs.iter().take(most).take_while(|job| {
+        bytes += job.size(queue);
+        bytes <= BYTES_MAX
     });
     fitting.count().max(1)
 }
 
+/// Returns how many of the first jobs go in one portable transaction.
+fn transaction_len(queue: &str, jobs: &[NewJob]) -> usize {
+    let mut batch = Batch::default();
+    let compatible = jobs
+        .iter()
+        .take_while(|NewJob(job)| batch.add(job) == Some(false));
+    fitting(queue, jobs, compatible.count())
+}
+
 impl Inner {
-    /// Returns one result per job.
-    async fn push_batch(&self, jobs: &[NewJob]) -> Result<Vec<Pushed>, Error> {
-        let random = chance();
+    /// Returns one result per job, or `None` if the stored policy does not have the mod revision `policy`.
+    async fn run_push(
+        &self,
+        jobs: &[NewJob],
+        policy: Option<i64>,
+    ) -> Result<Option<Vec<Pushed>>, Error> {
+        let (now, random) = (now(), chance());
         let (mut txn, mut ids) = (Txn::new(), Vec::with_capacity(jobs.len()));
+        let unchanged = policy.map(|revision| if_modified(&self.keys.policy(), revision));
+        txn.request.compare.extend(unchanged);
         for (index, NewJob(job)) in jobs.iter().enumerate() {
-            let id = JobId::new(job.priority, random, (jobs.len() > 1).then_some(index));
+            let id = JobId::new(job.priority, now, random, (jobs.len() > 1).then_some(index));
             let op = job.push(&self.keys, id.as_str(), false);
             txn = txn.then(Op { op });
             ids.push(id);
@@ -187,7 +325,7 @@ impl Inner {
             .run_with_response(self.session(), txn, false)
             .await?;
         if let TxnOutcome::NotDone(_) = outcome {
-            return Err(malformed("an unconditional push transaction failed"));
+            return Ok(None);
         }
         let owners = match response {
             Some(response) => (0..jobs.len())
@@ -203,7 +341,7 @@ impl Inner {
                 id: existing.unwrap_or(id),
             }
         });
-        Ok(pushed.collect())
+        Ok(Some(pushed.collect()))
     }
 
     /// Returns, for each job, the id that owns its deduplication key. This replaces a lost response.
@@ -235,10 +373,13 @@ mod tests {
 
     #[test]
     fn a_batch_is_limited_by_count_size_and_one_job_per_group() {
+        let batch_len = |jobs: &[NewJob]| transaction_len("mail", jobs);
         assert_eq!(batch_len(&vec![NewJob::new("a"); 200]), BATCH_MAX);
         let grouped = ["a", "b", "a"].map(|group| NewJob::new("x").group(group));
         assert_eq!(batch_len(&grouped), 2);
         assert_eq!(batch_len(&vec![NewJob::new(vec![0; BYTES_MAX + 1]); 2]), 1);
+        let long_key = |key: &str| NewJob::new("").key(key.repeat(BYTES_MAX / 8));
+        assert_eq!(batch_len(&["a", "b"].map(long_key)), 1);
     }
 
     #[test]

@@ -10,10 +10,10 @@ use baton_client::mvccpb::{Event, KeyValue, event::EventType};
 use baton_client::pb::RangeRequest;
 use baton_client::{Get, Op, Txn, Watch, WatchError};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Candidate, Dir, Keys, id, promote};
+use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Policy, id, promote};
 use baton_recipes_core::txn::response::{count, pairs};
 
-use super::handle::{Inner, now};
+use super::handle::{BYTES_MAX, Inner, now, stored_policy};
 use super::id::JobId;
 use crate::Error;
 use crate::response::revision;
@@ -28,6 +28,27 @@ pub(super) struct Scan {
     /// The due time of the first delayed job.
     pub due: Option<u64>,
     pub revision: i64,
+    pub limits: Limits,
+}
+
+/// The settings of a queue, and how much of its concurrency limit is in use.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    pub policy: Policy,
+    pub policy_revision: i64,
+    pub is_paused: bool,
+    pub claims: usize,
+}
+
+impl Limits {
+    /// The number of jobs that may be claimed.
+    pub(super) fn slots(&self) -> usize {
+        match self.policy.concurrency {
+            _ if self.is_paused => 0,
+            Some(limit) => (limit as usize).saturating_sub(self.claims),
+            None => usize::MAX,
+        }
+    }
 }
 
 impl Scan {
@@ -126,7 +147,9 @@ impl Inner {
             .then(first(Dir::Job))
             .then(first(Dir::Item))
             .then(oldest(0))
-            .then(oldest(1));
+            .then(oldest(1))
+            .then(Get::key(keys.policy()))
+            .then(Get::key(keys.paused()).count_only());
         let response = self.session().retry_txn("scan for jobs", &txn).await?;
         let claims = Claims::new(keys, pairs(&response, 0));
         let waiting = usize::try_from(count(&response, 1)).unwrap_or(usize::MAX);
@@ -166,12 +189,19 @@ impl Inner {
         }
         available.retain(|job| job.create_revision <= horizon);
         available.sort();
+        let (policy, policy_revision) = stored_policy(pairs(&response, 7));
         Ok(PriorityScan {
             scan: Scan {
                 available,
                 waiting,
                 due,
                 revision: revision(response.header.as_ref()),
+                limits: Limits {
+                    policy,
+                    policy_revision,
+                    is_paused: count(&response, 8) > 0,
+                    claims: claims.0.len(),
+                },
             },
             first_priority,
             is_truncated: horizon != i64::MAX,
@@ -222,10 +252,11 @@ impl Inner {
             self.session.client().get(Get { request })
         };
         let entries = session.retry("scan for delayed jobs", first).await?;
-        let (mut txn, now) = (Txn::new(), now());
+        let (mut txn, mut bytes, now) = (Txn::new(), 0, now());
         for entry in &entries.kvs {
             let (due, id) = self.delayed_job(&entry.key)?;
-            if due > now {
+            bytes += 3 * entry.key.len() + entry.value.len();
+            if due > now || (bytes > BYTES_MAX && !txn.request.success.is_empty()) {
                 break;
             }
             let op = promote(&self.keys, id.as_str(), entry);
@@ -237,23 +268,30 @@ impl Inner {
         Ok(())
     }
 
-    /// Waits for a change after `revision` that warrants another scan.
-    pub(super) async fn wait_for_change(&self, revision: i64) -> Result<(), WatchError> {
+    /// Waits for a change after `scan` that warrants another one.
+    pub(super) async fn wait_for_change(&self, scan: &Scan) -> Result<(), WatchError> {
         let (start, end) = self.keys.wake_range();
-        let watch = Watch::range(start, end).from(revision + 1).progress();
+        let watch = Watch::range(start, end).from(scan.revision + 1).progress();
         let mut watcher = self.session.client().watch_until_disconnect(watch).await?;
-        while !needs_scan(&self.keys, &watcher.next().await?.events) {}
+        while !needs_scan(&self.keys, &scan.limits, &watcher.next().await?.events) {}
         Ok(())
     }
 }
 
-/// Whether an entry was written, or a claim was deleted without its entry.
-fn needs_scan(keys: &Keys, events: &[Event]) -> bool {
+/// Whether the settings have changed, or a job may have become claimable under `limits`.
+fn needs_scan(keys: &Keys, limits: &Limits, events: &[Event]) -> bool {
     let tails = |kind: EventType, dir: Dir| {
         let of_kind = events.iter().filter(move |event| event.r#type() == kind);
         of_kind.filter_map(move |event| keys.tail(dir, &event.kv.as_ref()?.key))
     };
     let is_written = |dir| tails(EventType::Put, dir).next().is_some();
+    let is_deleted = |dir| tails(EventType::Delete, dir).next().is_some();
+    if is_written(Dir::Config) || is_deleted(Dir::Config) {
+        return true;
+    }
+    if limits.slots() == 0 {
+        return !limits.is_paused && is_deleted(Dir::Claim);
+    }
     let finished: Vec<&[u8]> = Candidate::DIRS
         .into_iter()
         .flat_map(|dir| tails(EventType::Delete, dir))
@@ -270,7 +308,24 @@ mod tests {
 
     use super::*;
 
+    fn limits(concurrency: Option<u32>, is_paused: bool) -> Limits {
+        let policy = Policy {
+            concurrency,
+            ..Policy::default()
+        };
+        Limits {
+            policy,
+            policy_revision: 1,
+            is_paused,
+            claims: 1,
+        }
+    }
+
     fn wakes(changes: &[(EventType, Dir)]) -> bool {
+        wakes_under(limits(None, false), changes)
+    }
+
+    fn wakes_under(limits: Limits, changes: &[(EventType, Dir)]) -> bool {
         let keys = Keys::new("mail").unwrap();
         let events = changes.iter().map(|&(kind, dir)| Event {
             r#type: kind.into(),
@@ -280,7 +335,7 @@ mod tests {
             }),
             prev_kv: None,
         });
-        needs_scan(&keys, &events.collect::<Vec<_>>())
+        needs_scan(&keys, &limits, &events.collect::<Vec<_>>())
     }
 
     #[test]
@@ -289,6 +344,26 @@ mod tests {
             assert!(wakes(&[(Put, dir)]));
         }
         assert!(wakes(&[(Delete, Dir::Claim)]));
+    }
+
+    #[test]
+    fn only_a_change_of_settings_wakes_the_worker_of_a_paused_queue() {
+        let paused = limits(None, true);
+        assert!(!wakes_under(
+            paused,
+            &[(Put, Dir::Job), (Delete, Dir::Claim)]
+        ));
+        assert!(wakes_under(paused, &[(Delete, Dir::Config)]));
+    }
+
+    #[test]
+    fn an_acknowledgement_wakes_the_worker_at_the_concurrency_limit() {
+        let busy = limits(Some(1), false);
+        assert!(!wakes_under(busy, &[(Put, Dir::Job)]));
+        assert!(wakes_under(
+            busy,
+            &[(Delete, Dir::Claim), (Delete, Dir::Job)]
+        ));
     }
 
     #[test]

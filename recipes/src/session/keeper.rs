@@ -129,6 +129,7 @@ impl Keeper {
                 command = commands.recv() => match command {
                     Some(Command::Close(reply)) => {
                         waiting.push(reply);
+                        shared.cleaned_up().await;
                         return LossReason::Closed;
                     }
                     Some(Command::Detach) => return LossReason::Detached,

@@ -24,7 +24,7 @@ use keeper::{Command, Keeper, deadline};
 
 pub use id::SessionId;
 pub(crate) use keeper::revoke;
-pub(crate) use shared::Shared;
+pub(crate) use shared::{Cleanup, Shared};
 pub(crate) use state::label_of;
 pub use state::{LossReason, Lost, SessionState};
 
@@ -156,6 +156,7 @@ impl SessionBuilder {
             state,
             lost,
             overdue: watch::channel(0).0,
+            cleanups: watch::channel(0).0,
             check: tokio::sync::Notify::new(),
             marker: AtomicI64::new(marker),
             marker_lock: tokio::sync::Mutex::default(),
@@ -276,7 +277,8 @@ impl Session {
     }
 
     /// Ends the session. Its holds are lost at once in this process, and the lease is revoked. Returns when the server has
-    /// confirmed the revocation, retrying for as long as the lease can last.
+    /// confirmed the revocation, retrying for as long as the lease can last. [Jobs](crate::Job) that have just been dropped get up
+    /// to 2 s to be released first, so that they are not charged an attempt.
     ///
     /// Dropping the future doesn't stop this.
     ///

@@ -15,6 +15,9 @@ use super::state::{LossReason, Lost, SessionState, label_of};
 use crate::retry::{Backoff, is_transient};
 use crate::{Error, Name};
 
+/// Maximum time for which the end of a session is delayed by its cleanups.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The state that a session's handles share with its tasks. It does not keep the session alive.
 pub(crate) struct Shared {
     pub(crate) client: Client,
@@ -27,6 +30,8 @@ pub(crate) struct Shared {
     /// Number of requests that were not [settled](Self::until_settled) within the margin. While there are any, the lease is not
     /// renewed: losing the session is better than leaving an orphan key.
     pub(super) overdue: watch::Sender<usize>,
+    /// Number of [cleanups](Cleanup) in progress.
+    pub(super) cleanups: watch::Sender<usize>,
     /// Notified when an error suggests that the lease is gone.
     pub(super) check: tokio::sync::Notify,
     /// Last known mod revision of the session's key, or 0 if it was never written. Every create is conditional on it.
@@ -95,6 +100,23 @@ impl Shared {
     /// Spawns cleanup work on the session's runtime, from any thread.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(work);
+    }
+
+    /// Registers background work that should finish before the session is closed.
+    pub(crate) fn cleanup(&self) -> Cleanup {
+        self.cleanups.send_modify(|count| *count += 1);
+        Cleanup(self.cleanups.clone())
+    }
+
+    /// Waits briefly until no [cleanup](Cleanup) is in progress, but not beyond the session's deadline.
+    pub(crate) async fn cleaned_up(&self) {
+        let remaining = match *self.state.borrow() {
+            SessionState::Safe { until } | SessionState::Jeopardy { until } => until.remaining(),
+            SessionState::Lost(_) => return,
+        };
+        let mut cleanups = self.cleanups.subscribe();
+        let done = cleanups.wait_for(|count| *count == 0);
+        let _ = tokio::time::timeout(remaining.min(CLEANUP_TIMEOUT), done).await;
     }
 
     /// Triggers an immediate renewal, to find out whether the lease is gone.
@@ -231,6 +253,15 @@ impl Shared {
             response = settled => Ok(response),
             () = late => unreachable!("the future stays pending until it is dropped"),
         }
+    }
+}
+
+/// Background work that revoking the lease does not replace, such as the release of a job: revocation would count an attempt.
+pub(crate) struct Cleanup(watch::Sender<usize>);
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
     }
 }
 

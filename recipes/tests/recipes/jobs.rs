@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use baton_client::{Get, Put};
+use baton_client::{Get, Outcome, Put};
 use baton_recipes::{Error, Job, LossReason, NewJob, Queue};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 
 use crate::proxy::Action;
+use crate::queue_support::{ROOT, WAIT_QUEUE, claims, is_queue_call, is_server_path, store_policy};
 use crate::support::{Server, on_both, puts};
 
-const ROOT: &str = "baton.recipes/queue/mail/";
 const ONE_MS: Duration = Duration::from_millis(1);
 
 async fn mail(server: &Server) -> Queue {
@@ -78,17 +78,57 @@ on_both! {
         const JOBS: usize = 60;
         let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
         let queue = session.queue("mail").unwrap();
-        let calls = proxy.count(|path, _| path.ends_with("/Txn"));
+        let calls = proxy.count(is_queue_call);
         let names: Vec<String> = (0..JOBS).map(|job| job.to_string()).collect();
         queue.push_all(&names).await.unwrap();
         assert_eq!(calls.swap(0, Ordering::SeqCst), 1);
         let jobs = queue.pop_many(JOBS).await.unwrap();
         assert_eq!(payloads(&jobs), names.iter().map(String::as_bytes).collect::<Vec<_>>());
-        // One scan and one claim.
-        assert_eq!(calls.swap(0, Ordering::SeqCst), 2);
+        // The portable path scans before it claims.
+        let scans = usize::from(!is_server_path(&server).await);
+        assert_eq!(calls.swap(0, Ordering::SeqCst), scans + 1);
         assert!(queue.ack_all(jobs).await.unwrap().is_empty());
         assert_eq!(calls.swap(0, Ordering::SeqCst), 1);
         assert_eq!(server.count(ROOT).await, 0);
+    }
+
+    async fn sixty_jobs_with_groups_keys_and_results_can_be_acknowledged_together(server: Server) {
+        let queue = mail(&server).await;
+        let jobs = (0..120).map(|job| NewJob::new("job").group((job % 60).to_string()).key(job.to_string()));
+        queue.push_all(jobs).await.unwrap();
+        let done = queue.pop_many(60).await.unwrap().into_iter().map(|job| {
+            let results: Vec<_> = (0..10).map(|result| Put::new(format!("done/{}/{result}", job.id()), "")).collect();
+            (job, results)
+        });
+        assert!(queue.ack_all_with(done).await.unwrap().is_empty());
+        assert_eq!(server.count("done/").await, 600);
+    }
+
+    async fn a_batch_is_acknowledged_and_the_next_one_claimed(server: Server) {
+        let queue = mail(&server).await;
+        queue.push_all(["a", "b", "c", "d", "e"]).await.unwrap();
+        let (_, first) = queue.ack_all_and_try_pop([], 2).await.unwrap();
+        let (lost, second) = queue.ack_all_and_try_pop(first, 2).await.unwrap();
+        assert_eq!(payloads(&second), [b"c", b"d"]);
+        assert_eq!((lost.len(), queue.len().await.unwrap()), (0, 3));
+    }
+
+    async fn a_push_of_several_batches_that_exceeds_the_capacity_pushes_nothing(server: Server) {
+        let queue = mail(&server).await.capacity(2);
+        let error = queue.push_all(vec![vec![0; 600_000]; 3]).await.unwrap_err();
+        assert!(matches!(error, Error::Full { jobs: 0, capacity: 2, .. }), "{error}");
+        assert!(queue.is_empty().await.unwrap());
+    }
+
+    async fn a_push_that_is_refused_halfway_lists_the_pushed_jobs(server: Server) {
+        let queue = mail(&server).await;
+        let error = queue.push_all([vec![0], vec![0; 1_800_000], vec![0]]).await.unwrap_err();
+        let Error::PartlyPushed { pushed, total: 3, source } = error else {
+            panic!("{error}");
+        };
+        assert_eq!((pushed.len(), source.outcome()), (1, Outcome::NotDone));
+        let queued = queue.pop_many(3).await.unwrap();
+        assert_eq!(queued.iter().map(Job::id).collect::<Vec<_>>(), [&pushed[0].id]);
     }
 
     async fn a_batch_ack_skips_lost_jobs_and_their_results(server: Server) {
@@ -111,7 +151,7 @@ on_both! {
         let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
         let queue = session.queue("mail").unwrap().attempts(3);
         queue.push_all([NewJob::new("a"), NewJob::new("b").key("b")]).await.unwrap();
-        proxy.once(Action::DropResponse, |path, message| puts(path, message, &format!("{ROOT}claim/")));
+        proxy.once(Action::DropResponse, claims);
         let jobs = queue.pop_many(2).await.unwrap();
         assert_eq!(payloads(&jobs), [b"a", b"b"]);
         assert!(jobs.iter().all(|job| job.attempt() == 1));
@@ -120,7 +160,7 @@ on_both! {
     }
 
     async fn a_partitioned_head_waiter_does_not_block_other_workers(server: Server) {
-        // The waiter's key outlives the partition.
+        // On the portable path, the waiter's key outlives the partition.
         let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
         let first = session.queue("mail").unwrap();
         let first = tokio::spawn(async move { first.pop().await });
@@ -129,6 +169,9 @@ on_both! {
         let second = tokio::spawn(async move { second.pop().await });
         server.wait_for_count(&format!("{ROOT}line/"), 2).await;
         proxy.cut();
+        if is_server_path(&server).await {
+            server.wait_for_count(WAIT_QUEUE, 1).await;
+        }
         mail(&server).await.push("job").await.unwrap();
         assert_eq!(second.await.unwrap().unwrap().payload(), "job");
         first.abort();
@@ -180,6 +223,7 @@ on_both! {
     async fn jobs_complete_once_and_in_group_order_when_workers_crash(server: Server) {
         const GROUPS: usize = 5;
         const JOBS: usize = 5;
+        store_policy(&server, r#"{"backoff_ms": 1, "backoff_max_ms": 1}"#).await;
         let queue = mail(&server).await;
         let jobs = (0..GROUPS * JOBS).map(|job| {
             let (group, number) = (job % GROUPS, job / GROUPS);
@@ -199,7 +243,7 @@ on_both! {
             let before = last.insert(group, result.create_revision);
             assert!(before < Some(result.create_revision), "out of order: {:?}", result.key);
         }
-        assert_eq!(server.count(ROOT).await, 0);
+        assert_eq!(server.count(ROOT).await, 1, "only the policy is left");
     }
 }
 
@@ -209,7 +253,7 @@ async fn work(server: Arc<Server>, left: Arc<watch::Sender<usize>>, seed: u64) {
     let mut all_done = left.subscribe();
     loop {
         let session = server.long_session().await;
-        let queue = session.queue("mail").unwrap().backoff(ONE_MS, ONE_MS);
+        let queue = session.queue("mail").unwrap();
         let mut is_alive = true;
         while is_alive {
             let all_done = async { all_done.wait_for(|left| *left == 0).await.map(drop) };

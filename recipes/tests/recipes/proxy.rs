@@ -35,6 +35,8 @@ pub enum Action {
     DropRequest,
     /// Rejects the request with `PermissionDenied`.
     Deny,
+    /// Rejects the request with `Unimplemented`, as a server without the RPC does.
+    Unimplemented,
 }
 
 /// Chooses an action from a call's path and message. The message is empty for streams.
@@ -226,6 +228,7 @@ async fn pass(shared: &Shared, request: http::Request<Incoming>) -> http::Respon
     match &action {
         Action::DropRequest | Action::Withhold => return unknown_outcome(),
         Action::Deny => return tonic::Status::permission_denied("not for you").into_http(),
+        Action::Unimplemented => return tonic::Status::unimplemented("").into_http(),
         Action::After(gate) => {
             let _ = gate.clone().wait_for(|open| *open).await;
         }

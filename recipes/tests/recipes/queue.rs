@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_client::{Client, Delete, Outcome, Put, Txn};
-use baton_recipes::{Error, Job, LossReason, Queue, Session};
+use baton_client::{Client, Delete, Get, Op, Outcome, Put, Txn};
+use baton_recipes::{Error, Job, LossReason, NewJob, Queue, Session};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::proxy::{Action, Proxy};
-use crate::support::{Server, deletes, drop_without_runtime, on_both, puts};
-
-const JOBS: &str = "baton.recipes/queue/mail/job/";
-const CLAIMS: &str = "baton.recipes/queue/mail/claim/";
-const WAIT_QUEUE: &str = "baton.recipes/queue/mail/line/";
+use crate::queue_support::{
+    CLAIMS, JOBS, WAIT_QUEUE, acks, claims, fails, is_queue_call, is_server_path, next_jobs, pushes,
+};
+use crate::server_pool::run_test;
+use crate::support::{Server, baton, count_watch_streams, deletes, drop_without_runtime, on_both};
 
 async fn mail(server: &Server) -> Queue {
     server.session().await.queue("mail").unwrap()
@@ -31,6 +31,21 @@ async fn mail_through(client: &Client) -> Queue {
 fn popping(queue: &Queue) -> JoinHandle<Result<Job, Error>> {
     let queue = queue.clone();
     tokio::spawn(async move { queue.pop().await })
+}
+
+/// Starts a `pop` through the proxy, and returns once it waits for a job.
+async fn idle_worker(
+    server: &Server,
+    proxy: &Proxy,
+    client: &Client,
+) -> JoinHandle<Result<Job, Error>> {
+    let mut watched = count_watch_streams(proxy);
+    let worker = popping(&mail_through(client).await);
+    server.wait_for_count(WAIT_QUEUE, 1).await;
+    if !is_server_path(server).await {
+        watched.wait_for(|streams| *streams >= 1).await.unwrap();
+    }
+    worker
 }
 
 /// Applies `first` to the first matching call. Later matching calls wait for the returned gate.
@@ -56,10 +71,7 @@ fn first_then_gate(
 on_both! {
     async fn a_woken_worker_gets_the_best_job_and_not_the_one_that_woke_it(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = crate::support::count_watch_streams(&proxy);
-        let worker = popping(&mail_through(&client).await);
-        watched.wait_for(|streams| *streams >= 1).await.unwrap();
-        server.wait_for_count(WAIT_QUEUE, 1).await;
+        let worker = idle_worker(&server, &proxy, &client).await;
         // Both events come in one notification, the worse job's first.
         let both = Txn::new()
             .then(Put::new(format!("{JOBS}00009/worse"), "worse"))
@@ -70,9 +82,7 @@ on_both! {
 
     async fn a_retried_push_is_deduplicated(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let gate = first_then_gate(&proxy, || Action::DropResponse, |path, message| {
-            puts(path, message, JOBS)
-        });
+        let gate = first_then_gate(&proxy, || Action::DropResponse, pushes);
         let producer = mail_through(&client).await;
         let push = tokio::spawn(async move { producer.push("once").await });
         // The job is done and gone before the push is sent again.
@@ -85,7 +95,7 @@ on_both! {
 
     async fn a_duplicate_push_after_the_ack_pushes_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        proxy.once(Action::Withhold, |path, message| puts(path, message, JOBS));
+        proxy.once(Action::Withhold, pushes);
         // Keep the producer alive: the duplicate needs its lease.
         let producer = mail_through(&client).await;
         producer.push("once").await.unwrap();
@@ -96,7 +106,7 @@ on_both! {
 
     async fn a_duplicate_claim_after_the_release_claims_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        proxy.once(Action::Withhold, |path, message| puts(path, message, CLAIMS));
+        proxy.once(Action::Withhold, claims);
         let queue = mail_through(&client).await;
         queue.push("job").await.unwrap();
         queue.pop().await.unwrap().release().await.unwrap();
@@ -111,7 +121,7 @@ on_both! {
             sent.send_replace(true);
             Action::Withhold
         };
-        let gate = first_then_gate(&proxy, keep, |path, message| puts(path, message, CLAIMS));
+        let gate = first_then_gate(&proxy, keep, claims);
         let (slow, quick) = (mail_through(&client).await, mail(&server).await);
         quick.push("job").await.unwrap();
         let trying = slow.clone();
@@ -127,9 +137,9 @@ on_both! {
 
     async fn a_claim_is_recovered_when_its_retry_is_denied(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let claims = AtomicUsize::new(0);
+        let sent = AtomicUsize::new(0);
         proxy.rule(move |path, message| {
-            match puts(path, message, CLAIMS).then(|| claims.fetch_add(1, Ordering::SeqCst)) {
+            match claims(path, message).then(|| sent.fetch_add(1, Ordering::SeqCst)) {
                 Some(0) => Action::DropResponse,
                 Some(1) => Action::Deny,
                 _ => Action::Pass,
@@ -146,7 +156,7 @@ on_both! {
         let queue = session.queue("mail").unwrap();
         queue.push("job").await.unwrap();
         let is_first = AtomicBool::new(true);
-        proxy.rule(move |path, message| match puts(path, message, CLAIMS) {
+        proxy.rule(move |path, message| match claims(path, message) {
             true if is_first.swap(false, Ordering::SeqCst) => Action::DropResponse,
             true => Action::Deny,
             false => Action::Pass,
@@ -159,7 +169,7 @@ on_both! {
 
     async fn results_are_written_once_when_the_ack_is_retried(server: Server) {
         let (proxy, client) = server.proxy().await;
-        proxy.once(Action::DropResponse, |path, message| deletes(path, message, JOBS));
+        proxy.once(Action::DropResponse, acks);
         let queue = mail_through(&client).await;
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
@@ -167,6 +177,56 @@ on_both! {
         let result = server.client.get("result").await.unwrap().kvs.pop().unwrap();
         assert_eq!((result.version, result.mod_revision), (1, done));
         assert_eq!(server.count(JOBS).await + server.count(CLAIMS).await, 0);
+    }
+
+    async fn a_retried_failure_counts_once(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        proxy.once(Action::DropResponse, fails);
+        let queue = mail_through(&client).await;
+        queue.push("job").await.unwrap();
+        queue.pop().await.unwrap().retry_in(Duration::ZERO, "busy").await.unwrap();
+        assert_eq!(queue.pop().await.unwrap().attempt(), 2);
+    }
+
+    async fn an_ack_and_claim_is_recovered_after_a_lost_response(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        proxy.once(Action::DropResponse, acks);
+        let queue = mail_through(&client).await;
+        queue.push_all(["a", "b", "c"]).await.unwrap();
+        let next = queue.pop().await.unwrap().ack_and_try_pop().await.unwrap().unwrap();
+        assert_eq!((&next.payload()[..], next.attempt()), (&b"b"[..], 1));
+        assert_eq!((server.count(JOBS).await, server.count(CLAIMS).await), (2, 1));
+    }
+
+    async fn results_may_be_any_put_or_delete(server: Server) {
+        let session = server.session().await;
+        let queue = session.queue("mail").unwrap();
+        server.client.put(("draft", "")).await.unwrap();
+        queue.push(NewJob::new("job").key("k").group("g")).await.unwrap();
+        let results: [Op; 2] = [Put::new(b"result\xff", "").lease(session.id().lease()).into(), Delete::key("draft").into()];
+        queue.pop().await.unwrap().ack_with(results).await.unwrap();
+        let result = server.client.get(Get::prefix("result")).await.unwrap().kvs.remove(0);
+        assert_eq!(result.lease, session.id().lease());
+        assert_eq!(server.count("draft").await + server.count("baton.recipes/queue/").await, 0);
+    }
+
+    async fn a_pop_that_is_cancelled_before_its_response_arrives_releases_the_job(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        proxy.once(Action::Delay(Duration::from_millis(500)), claims);
+        let queue = mail_through(&client).await;
+        queue.push("job").await.unwrap();
+        let worker = popping(&queue);
+        server.wait_for_count(CLAIMS, 1).await;
+        worker.abort();
+        drop(worker);
+        assert_eq!(mail(&server).await.pop().await.unwrap().attempt(), 1);
+    }
+
+    async fn a_namespace_has_its_own_queues(server: Server) {
+        let queue = mail_through(&server.client.namespaced("tenant/")).await;
+        queue.push_all(["a", "b"]).await.unwrap();
+        queue.pop().await.unwrap().ack().await.unwrap();
+        assert_eq!((server.count(&format!("tenant/{JOBS}")).await, server.count(JOBS).await), (1, 0));
     }
 
     async fn a_dropped_job_keeps_its_position(server: Server) {
@@ -230,13 +290,15 @@ on_both! {
             workers.push(popping(&mail_through(&client).await));
             server.wait_for_count(WAIT_QUEUE, i64::try_from(place).unwrap()).await;
         }
-        let tries = proxy.count(|path, message| puts(path, message, CLAIMS));
+        let tries = proxy.count(claims);
         let queue = mail(&server).await;
         for worker in workers.into_iter().take(3) {
             queue.push("job").await.unwrap();
             worker.await.unwrap().unwrap().ack().await.unwrap();
         }
-        assert_eq!(tries.load(Ordering::SeqCst), 3);
+        // The server responds to calls that are already waiting.
+        let expected = if is_server_path(&server).await { 0 } else { 3 };
+        assert_eq!(tries.load(Ordering::SeqCst), expected);
     }
 
     async fn a_waiting_worker_fails_when_its_session_ends(server: Server) {
@@ -253,11 +315,11 @@ on_both! {
 
     async fn a_waiting_worker_survives_a_cut_connection_and_a_compaction(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = crate::support::count_watch_streams(&proxy);
-        let worker = popping(&mail_through(&client).await);
-        server.wait_for_count(WAIT_QUEUE, 1).await;
-        watched.wait_for(|streams| *streams >= 1).await.unwrap();
+        let worker = idle_worker(&server, &proxy, &client).await;
         proxy.cut();
+        if is_server_path(&server).await {
+            server.wait_for_count(WAIT_QUEUE, 0).await;
+        }
         let queue = mail(&server).await;
         queue.push("job").await.unwrap();
         queue.try_pop().await.unwrap().unwrap().ack().await.unwrap();
@@ -300,4 +362,65 @@ on_both! {
         assert_eq!(session.lost().await, LossReason::DeadlinePassed);
         server.wait_for_count(CLAIMS, 0).await;
     }
+}
+
+#[test]
+fn on_baton_a_job_takes_one_call_after_its_push() {
+    run_test(baton(), async |server| {
+        let (proxy, client) = server.proxy().await;
+        let queue = mail_through(&client).await;
+        queue.push_all(["a", "b"]).await.unwrap();
+        let job = queue.pop().await.unwrap();
+        let calls = proxy.count(is_queue_call);
+        let next = job.ack_and_try_pop().await.unwrap().unwrap();
+        assert_eq!(
+            (&next.payload()[..], calls.load(Ordering::SeqCst)),
+            (&b"b"[..], 1)
+        );
+    });
+}
+
+#[test]
+fn a_job_can_be_finished_at_an_endpoint_without_the_job_rpcs() {
+    run_test(baton(), async |server| {
+        let (proxy, client) = server.proxy().await;
+        let queue = mail_through(&client).await;
+        queue.push_all(["a", "b"]).await.unwrap();
+        let (a, b) = (queue.pop().await.unwrap(), queue.pop().await.unwrap());
+        proxy.always(Action::Unimplemented, |path, _| {
+            path.starts_with("/baton.v1.")
+        });
+        a.ack().await.unwrap();
+        b.retry_in(Duration::ZERO, "busy").await.unwrap();
+        let b = queue.pop().await.unwrap();
+        assert_eq!((&b.payload()[..], b.attempt()), (&b"b"[..], 2));
+    });
+}
+
+#[test]
+fn a_late_request_of_a_cancelled_pop_claims_nothing() {
+    run_test(baton(), async |server| {
+        let (proxy, client) = server.proxy().await;
+        let (sent, mut is_sent) = watch::channel(false);
+        proxy.rule(move |path, message| match next_jobs(path, message) {
+            Some(request) if request.wait_ms > 0 && !request.abandon => {
+                sent.send_replace(true);
+                Action::Withhold
+            }
+            _ => Action::Pass,
+        });
+        let queue = mail_through(&client).await;
+        let worker = popping(&queue);
+        is_sent.wait_for(|sent| *sent).await.unwrap();
+        worker.abort();
+        worker.await.unwrap_err();
+        // The session's next waiting call starts only after the cancelled one is resolved.
+        proxy.rule(|_, _| Action::Pass);
+        let worker = popping(&queue);
+        server.wait_for_count(WAIT_QUEUE, 1).await;
+        queue.push_all(["a", "b"]).await.unwrap();
+        let _a = worker.await.unwrap().unwrap();
+        assert!(proxy.deliver().await > 0);
+        assert_eq!(server.count(CLAIMS).await, 1);
+    });
 }

@@ -87,7 +87,8 @@ async fn stress(server: Server) {
     let (proxy, client) = server.proxy().await;
     let rng = Mutex::new(SmallRng::seed_from_u64(seed));
     proxy.always(Action::DropResponse, move |path, _| {
-        path.ends_with("/Txn") && rng.lock().random_bool(0.02)
+        let rpcs = ["/Txn", "/NextJobs", "/PushJobs"];
+        rpcs.iter().any(|rpc| path.ends_with(rpc)) && rng.lock().random_bool(0.02)
     });
     let history = Arc::new(Mutex::new(History::default()));
     let mut sessions = Vec::new();
@@ -131,11 +132,13 @@ async fn stress(server: Server) {
     };
     assert_eq!(tails(&server, "job").await, remaining);
     // The create of a cancelled pop may have committed after the wait queue was checked.
-    let expected = claimed.len() + remaining.len();
+    // Each claim comes with an attempt key.
+    let expected = 2 * claimed.len() + remaining.len();
     server
         .wait_for_count(ROOT, i64::try_from(expected).unwrap())
         .await;
     drop(kept);
+    server.wait_for_count(&format!("{ROOT}claim/"), 0).await;
     for session in sessions {
         session.close().await.unwrap();
     }

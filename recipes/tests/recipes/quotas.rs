@@ -6,8 +6,9 @@ use baton_client::{Outcome, Quota, QuotaSubject};
 use baton_recipes::{Error, NewJob};
 
 use crate::proxy::Action;
+use crate::queue_support::acks;
 use crate::server_pool::run_test;
-use crate::support::{Server, baton, puts};
+use crate::support::{Server, baton};
 
 fn assert_over_quota(error: &Error) {
     let is_quota = matches!(error, Error::Client(error) if error.refusal().is_some_and(|it| it.is_quota_exceeded()));
@@ -55,15 +56,13 @@ fn a_refusal_after_an_unknown_outcome_is_final() {
 
 async fn refusal_after_unknown_outcome(server: Server) {
     let (proxy, session) = server.proxied_session(Duration::from_secs(60)).await;
-    let queue = session.queue("results").unwrap();
+    let queue = session.queue("mail").unwrap();
     queue.push("job").await.unwrap();
     let job = queue.pop().await.unwrap();
     let subject = QuotaSubject::prefix("results/");
     let quota = Quota::on(subject.clone()).max_keys(0);
     server.client.set_quota(quota).await.unwrap();
-    proxy.once(Action::Withhold, |path, message| {
-        puts(path, message, "results/")
-    });
+    proxy.once(Action::Withhold, acks);
     let result = baton_client::Put::new("results/1", "");
     assert_over_quota(&job.ack_with([result]).await.unwrap_err());
 

@@ -1,0 +1,205 @@
+//! The job queue RPCs of `baton.v1`, which etcd does not have. `baton-recipes` builds its queue on them.
+
+use std::time::Duration;
+
+use baton_proto::v1;
+use tokio::time::Instant;
+use tonic::metadata::{AsciiMetadataValue, MetadataKey};
+use tonic::{Request, Response, Status};
+use v1::baton_client::BatonClient;
+
+use crate::connection::Raw;
+use crate::core::{RequestPolicy, call};
+use crate::endpoints::Choice;
+use crate::retry::Effect;
+use crate::simulation::chance;
+use crate::{Client, Error, Refusal};
+
+/// How long a cluster is assumed to lack the RPCs before it is probed again, because it may have been upgraded.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The result of the last probe for the job queue RPCs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum JobApi {
+    #[default]
+    Unknown,
+    Present,
+    AbsentUntil(Instant),
+}
+
+/// The ID of a write. Any member deduplicates a retry that has the same ID, and returns the first response.
+#[derive(Clone, Debug)]
+pub struct RequestId(AsciiMetadataValue);
+
+impl RequestId {
+    /// Returns a new, random ID.
+    pub fn random() -> Self {
+        let bits = u128::from(chance()) << 64 | u128::from(chance());
+        // Six bits for each character, from "0" to "o".
+        let text: [u8; 20] = std::array::from_fn(|index| b'0' + (bits >> (6 * index)) as u8 % 64);
+        let Ok(mut value) = AsciiMetadataValue::try_from(&text[..]) else {
+            unreachable!("the characters are printable");
+        };
+        // Keeps the ID out of the HPACK table, where it would evict the headers that do repeat.
+        value.set_sensitive(true);
+        Self(value)
+    }
+
+    fn attach<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let key = MetadataKey::from_static("baton-request-id");
+        request.metadata_mut().insert(key, self.0.clone());
+        request
+    }
+}
+
+fn service(via: Raw) -> BatonClient<Raw> {
+    BatonClient::new(via).max_decoding_message_size(usize::MAX)
+}
+
+impl Client {
+    /// Returns whether [`next_jobs`](Self::next_jobs), [`push_jobs`](Self::push_jobs) and [`fail_job`](Self::fail_job) are
+    /// available. They are not on etcd, behind its gRPC proxy, in a namespace, or until every member of a Baton cluster has them.
+    ///
+    /// The first call sends a probe that names `queue` and has no effect. The client caches the result.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no endpoint responds.
+    pub async fn has_job_api(&self, queue: &str) -> Result<bool, Error> {
+        if self.is_namespaced() {
+            return Ok(false);
+        }
+        match *self.shared.job_api.lock() {
+            JobApi::Present => return Ok(true),
+            JobApi::AbsentUntil(until) if Instant::now() < until => return Ok(false),
+            JobApi::AbsentUntil(_) | JobApi::Unknown => {}
+        }
+        // Boxed, so that the rare probe does not enlarge the future of every caller.
+        Box::pin(self.probe_job_api(queue)).await
+    }
+
+    async fn probe_job_api(&self, queue: &str) -> Result<bool, Error> {
+        let probe = v1::NextJobsRequest {
+            queue: queue.to_owned(),
+            most: Some(0),
+            client_renews: true,
+            ..v1::NextJobsRequest::default()
+        };
+        let policy = self.job_policy(Effect::Read);
+        match call!(self, policy, BatonClient.next_jobs(probe)) {
+            Ok(_) => *self.shared.job_api.lock() = JobApi::Present,
+            // A gateway in front of etcd may refuse an unknown RPC with any code.
+            Err(Error::Refused(_)) => {
+                self.job_api_is_absent();
+                return Ok(false);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    /// Acknowledges jobs and claims the next ones in one commit. A request that waits for a job does not time out while an
+    /// endpoint is serving it.
+    ///
+    /// # Errors
+    /// See [`Error`]. After [`Error::Unknown`], send the same request with the same `id`.
+    pub async fn next_jobs(
+        &self,
+        request: &v1::NextJobsRequest,
+        id: &RequestId,
+    ) -> Result<v1::NextJobsResponse, Error> {
+        let waits = request.wait_ms > 0 && !request.abandon;
+        let mut policy = self.job_policy(Effect::Change);
+        policy.limit = policy.limit.filter(|_| !waits);
+        let send = |via| async move {
+            let mut service = service(via);
+            let response = service.next_jobs(id.attach(request.clone()));
+            if !waits {
+                return response.await;
+            }
+            tokio::select! {
+                biased;
+                response = response => response,
+                () = self.endpoint_times_out() => Err(Status::unavailable("the endpoint stopped responding")),
+            }
+        };
+        self.job_call(policy, send).await
+    }
+
+    /// Enqueues jobs.
+    ///
+    /// # Errors
+    /// The same as [`next_jobs`](Self::next_jobs).
+    pub async fn push_jobs(
+        &self,
+        request: &v1::PushJobsRequest,
+        id: &RequestId,
+    ) -> Result<v1::PushJobsResponse, Error> {
+        let send = |via| async move { service(via).push_jobs(id.attach(request.clone())).await };
+        self.job_call(self.job_policy(Effect::Change), send).await
+    }
+
+    /// Reports a failed attempt of a job.
+    ///
+    /// # Errors
+    /// The same as [`next_jobs`](Self::next_jobs).
+    pub async fn fail_job(
+        &self,
+        request: &v1::FailJobRequest,
+        id: &RequestId,
+    ) -> Result<v1::FailJobResponse, Error> {
+        let send = |via| async move { service(via).fail_job(id.attach(request.clone())).await };
+        self.job_call(self.job_policy(Effect::Change), send).await
+    }
+
+    fn job_policy(&self, effect: Effect) -> RequestPolicy {
+        RequestPolicy {
+            effect,
+            require_leader: true,
+            limit: Some(self.shared.core.options.request_timeout),
+        }
+    }
+
+    async fn job_call<T, F>(
+        &self,
+        policy: RequestPolicy,
+        send: impl Fn(Raw) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        if self.is_namespaced() {
+            let why = "the job queue RPCs do not support a namespace: use a client without one";
+            return Err(Error::Invalid(why.to_owned()));
+        }
+        let core = &self.shared.core;
+        let result = core.call(policy, send).await;
+        let refusal = result.as_ref().err().and_then(Error::refusal);
+        if refusal.is_some_and(Refusal::is_unimplemented) {
+            // The endpoints differ, as a member and a proxy do. A retry must reach another endpoint.
+            self.job_api_is_absent();
+            let endpoint = core.endpoints.preferred();
+            let why = format!("{}: no job queue RPCs", endpoint.address);
+            core.endpoints.overloaded(&endpoint, why);
+        }
+        result
+    }
+
+    fn is_namespaced(&self) -> bool {
+        !self.namespace.with(b"").is_empty()
+    }
+
+    fn job_api_is_absent(&self) {
+        *self.shared.job_api.lock() = JobApi::AbsentUntil(Instant::now() + PROBE_INTERVAL);
+    }
+
+    /// Resolves when another request to the endpoint in use times out, which a call that is waiting would not notice.
+    async fn endpoint_times_out(&self) {
+        let endpoints = &self.shared.core.endpoints;
+        let endpoint = match endpoints.choose() {
+            Choice::Now(endpoint) => endpoint,
+            Choice::At(_) => endpoints.preferred(),
+        };
+        let _ = endpoint.timeouts().changed().await;
+    }
+}

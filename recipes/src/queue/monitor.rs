@@ -1,0 +1,160 @@
+//! Detects the loss of a claim: its session ends, its visibility timeout expires, or another client cancels the job.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_client::{Get, Watch};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::finish::Claim;
+use crate::response::revision;
+use crate::retry::Backoff;
+use crate::{LossReason, Lost};
+
+/// How long a job runs before its claim is watched. Most jobs end sooner, and a watch would cost more than their claim.
+pub(super) const WATCH_AFTER: Duration = Duration::from_millis(100);
+
+/// The handle of the task that monitors a claim. Dropping it ends the task.
+pub(super) struct Monitor {
+    state: watch::Sender<State>,
+    lost: watch::Receiver<Option<LossReason>>,
+}
+
+#[derive(Clone, Copy)]
+struct State {
+    /// The end of the visibility timeout, if there is one.
+    deadline: Option<Instant>,
+    /// Whether the worker is ending the claim itself.
+    is_ending: bool,
+}
+
+impl Monitor {
+    /// A local timer suffices: if this process stalls, its session renewals stall too and the claim expires.
+    pub(super) fn start(claim: &Arc<Claim>, is_ending: bool) -> Self {
+        let deadline = claim.time_limit().map(|limit| Instant::now() + limit);
+        let (state, changes) = watch::channel(State {
+            deadline,
+            is_ending,
+        });
+        let (notify, lost) = watch::channel(None);
+        claim
+            .queue
+            .inner
+            .session()
+            .spawn(run(claim.clone(), changes, notify));
+        Self { state, lost }
+    }
+
+    pub(super) fn lost(&self) -> Lost {
+        Lost::new(self.lost.clone())
+    }
+
+    pub(super) fn loss(&self) -> Option<LossReason> {
+        *self.lost.borrow()
+    }
+
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        let deadline = self.state.borrow().deadline?;
+        Some(match self.loss() {
+            Some(_) => Duration::ZERO,
+            None => deadline.saturating_duration_since(Instant::now()),
+        })
+    }
+
+    /// Restarts the visibility timeout. Returns false if it has already expired.
+    pub(super) fn restart(&self, limit: Duration) -> bool {
+        self.state.send_if_modified(|state| {
+            let now = Instant::now();
+            let is_in_time = state.deadline > Some(now);
+            if is_in_time {
+                state.deadline = Some(now + limit);
+            }
+            is_in_time
+        })
+    }
+
+    /// Keeps the worker's own acknowledgement, failure or release from being reported as a loss.
+    pub(super) fn expect_end(&self) {
+        self.state.send_modify(|state| state.is_ending = true);
+    }
+}
+
+async fn run(
+    claim: Arc<Claim>,
+    mut changes: watch::Receiver<State>,
+    notify: watch::Sender<Option<LossReason>>,
+) {
+    let mut session_lost = claim.queue.inner.session.lost();
+    let reason = {
+        let removed = async {
+            sleep(WATCH_AFTER).await;
+            Box::pin(removal(&claim)).await;
+        };
+        tokio::pin!(removed);
+        loop {
+            let State {
+                deadline,
+                is_ending,
+            } = *changes.borrow_and_update();
+            let timeout = async {
+                match deadline {
+                    Some(deadline) => sleep_until(deadline).await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                changed = changes.changed() => if changed.is_err() {
+                    break LossReason::Released;
+                },
+                reason = &mut session_lost => break reason,
+                () = timeout, if !is_ending => break LossReason::TimeLimit,
+                () = &mut removed, if !is_ending => break LossReason::Removed,
+            }
+        }
+    };
+    match (reason, claim.time_limit()) {
+        (LossReason::TimeLimit, Some(limit)) => {
+            let _cleanup = claim.queue.inner.session().cleanup();
+            notify.send_replace(Some(reason));
+            let reason = format!("not done within {limit:?}, and no heartbeat");
+            Box::pin(claim.give_up(Some(&reason))).await;
+        }
+        // Without a visibility timeout, a `Lost` that outlives its job follows the session.
+        (LossReason::Released, None) => {
+            drop(claim);
+            tokio::select! {
+                biased;
+                () = notify.closed() => {}
+                reason = session_lost => drop(notify.send_replace(Some(reason))),
+            }
+        }
+        _ => drop(notify.send_replace(Some(reason))),
+    }
+}
+
+/// Resolves when the claim is gone although its session lives.
+async fn removal(claim: &Claim) {
+    let (session, key) = (claim.queue.inner.session(), claim.key());
+    let client = &session.client;
+    let mut backoff = Backoff::new();
+    loop {
+        if let Ok(read) = client.get(Get::key(&key).keys_only()).await {
+            if read.kvs.first().map(|kv| kv.create_revision) == Some(claim.token.revision()) {
+                let from = revision(read.header.as_ref()) + 1;
+                let deletes = Watch::key(&key).from(from).deletes();
+                if let Ok(mut watcher) = client.watch_until_disconnect(deletes).await {
+                    while watcher.next().await.is_ok_and(|it| it.events.is_empty()) {}
+                }
+            } else if let Ok(lease) = client.time_to_live(session.id.lease(), false).await {
+                if lease.ttl >= 0 {
+                    return;
+                }
+                session.check_now();
+            }
+        }
+        backoff.pause().await;
+    }
+}

@@ -1,0 +1,164 @@
+//! Claiming jobs: the public calls, the choice between the two paths, and waiting on the server path.
+
+use std::future::pending;
+
+use baton_client::v1;
+use baton_recipes_core::job_queue::policy::BATCH_MAX;
+use tokio::sync::oneshot;
+
+use super::finish::Claim;
+use super::handle::{Queue, malformed};
+use super::job::Job;
+use crate::Error;
+use crate::retry::Backoff;
+use crate::session::{Cleanup, Shared};
+use crate::task::run_detached;
+
+impl Queue {
+    /// Waits for the next available job and claims it. Waiting workers are served in FIFO order.
+    ///
+    /// This is cancel safe, so it works with `tokio::time::timeout`: dropping the future leaves no claim or waiter behind.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the session ended, [`Error::Client`] if the server rejects a request. While the server is unreachable,
+    /// this keeps waiting for as long as the session lives.
+    #[doc(alias = "claim")]
+    pub async fn pop(&self) -> Result<Job, Error> {
+        let job = self.pop_many(1).await?.pop();
+        job.ok_or_else(|| malformed("a claimed job is missing"))
+    }
+
+    /// Waits until a job is available, then claims up to `most` jobs (maximum 60) in one request.
+    ///
+    /// # Errors
+    /// The same as [`pop`](Self::pop).
+    pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
+        let limit = most.clamp(1, BATCH_MAX);
+        if self.inner.has_job_api().await? {
+            let (cancel, cancelled) = oneshot::channel();
+            let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
+            let queue = self.clone();
+            let waiting = async move { queue.wait_on_server(limit, cancelled).await };
+            if let Some(jobs) = run_detached(waiting).await? {
+                return Ok(jobs);
+            }
+        }
+        // Boxed, like the other portable calls, to keep the futures of the server path small.
+        Box::pin(self.pop_portable(limit)).await
+    }
+
+    /// Claims a job if one is available, without waiting. This is cancel safe.
+    ///
+    /// # Errors
+    /// The same as [`pop`](Self::pop).
+    pub async fn try_pop(&self) -> Result<Option<Job>, Error> {
+        Ok(self.try_pop_many(1).await?.pop())
+    }
+
+    /// Claims up to `most` available jobs (maximum 60) in one request, without waiting.
+    ///
+    /// # Errors
+    /// The same as [`pop`](Self::pop).
+    pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
+        let limit = most.clamp(1, BATCH_MAX);
+        if self.inner.has_job_api().await? {
+            let queue = self.clone();
+            // The task outlives a cancelled call, and releases the jobs by dropping them.
+            let claiming = async move { queue.claim_on_server(limit, 0, pending()).await };
+            if let Some(jobs) = run_detached(claiming).await? {
+                return Ok(jobs);
+            }
+        }
+        Box::pin(self.try_pop_portable(limit)).await
+    }
+
+    /// Waits for jobs until the caller cancels. A session has one position in the wait queue, so its callers take turns.
+    async fn wait_on_server(
+        &self,
+        limit: usize,
+        mut cancelled: oneshot::Receiver<Cleanup>,
+    ) -> Result<Option<Vec<Job>>, Error> {
+        let (turns, mut cleanup) = (&self.inner.turns, None);
+        let mut turn = turns.try_acquire().ok();
+        let mut backoff = Backoff::new();
+        loop {
+            let wait_ms = if turn.is_some() { u32::MAX } else { 0 };
+            let on_cancel = async {
+                match turn {
+                    Some(_) => cleanup = Some((&mut cancelled).await),
+                    // A call that does not wait ends soon anyway.
+                    None => pending().await,
+                }
+            };
+            let jobs = self.claim_on_server(limit, wait_ms, on_cancel).await?;
+            if cleanup.is_some() {
+                // Dropped before `cleanup`, so that closing the session waits for their release.
+                drop(jobs);
+                return Ok(None);
+            }
+            if jobs.as_ref().is_none_or(|jobs| !jobs.is_empty()) {
+                return Ok(jobs);
+            }
+            tokio::select! {
+                biased;
+                _ = &mut cancelled => return Ok(None),
+                next = turns.acquire(), if turn.is_none() => turn = next.ok(),
+                // Another client has removed this worker from the wait queue. It rejoins at the back.
+                () = backoff.pause(), if turn.is_some() => {}
+            }
+        }
+    }
+
+    async fn claim_on_server(
+        &self,
+        limit: usize,
+        wait_ms: u32,
+        cancelled: impl Future<Output = ()>,
+    ) -> Result<Option<Vec<Job>>, Error> {
+        let request = v1::NextJobsRequest {
+            wait_ms,
+            ..self.next_request(limit)
+        };
+        let response = self.inner.next_jobs(request, cancelled).await?;
+        response
+            .map(|it| self.delivered(it.jobs, it.policy))
+            .transpose()
+    }
+
+    /// Returns a request that claims up to `limit` jobs with the session's lease.
+    pub(super) fn next_request(&self, limit: usize) -> v1::NextJobsRequest {
+        let session = &self.inner.session;
+        v1::NextJobsRequest {
+            queue: self.name().to_owned(),
+            most: u32::try_from(limit).ok(),
+            session: session.id().lease(),
+            attempts: self.overrides.attempts.unwrap_or(0),
+            value: session.label().to_owned(),
+            client_renews: true,
+            ..v1::NextJobsRequest::default()
+        }
+    }
+
+    pub(super) fn delivered(
+        &self,
+        jobs: Vec<v1::Job>,
+        stored: Option<v1::QueuePolicy>,
+    ) -> Result<Vec<Job>, Error> {
+        let policy = self.effective(stored.unwrap_or_default().into());
+        let claim = |job| Claim::from_proto(self.clone(), job, policy).map(Job::new);
+        // All are converted first, so that an invalid job does not keep the others from being released.
+        let jobs: Vec<_> = jobs.into_iter().map(claim).collect();
+        jobs.into_iter().collect()
+    }
+}
+
+/// Tells the task of a `pop` that its caller is gone.
+struct CancelOnDrop<'a>(&'a Shared, Option<oneshot::Sender<Cleanup>>);
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(cancel) = self.1.take().filter(|cancel| !cancel.is_closed()) {
+            let _ = cancel.send(self.0.cleanup());
+        }
+    }
+}

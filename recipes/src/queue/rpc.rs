@@ -1,0 +1,156 @@
+//! The server path: the job RPCs of `baton.v1`, in which the server chooses the jobs, so that claims never conflict.
+//!
+//! Each call has a request ID, which makes its retries idempotent. A function returns `None` if the cluster lacks the RPC. The
+//! call then had no effect, and the caller takes the portable path.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use baton_client::{Error as ClientError, Outcome, Refusal, RequestId, v1};
+
+use super::handle::Inner;
+use crate::{Error, LossReason};
+
+/// The request ID of a call, and what is known about its attempts.
+struct Call {
+    id: RequestId,
+    /// Whether an attempt without a response may have taken effect, or may still do so.
+    is_in_doubt: AtomicBool,
+}
+
+impl Call {
+    fn new() -> Self {
+        Self {
+            id: RequestId::random(),
+            is_in_doubt: AtomicBool::new(false),
+        }
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt.load(Relaxed)
+    }
+
+    /// Converts the last attempt's result, which does not reveal the outcome of an earlier attempt if it is an error.
+    fn conclude<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Err(error) if self.is_in_doubt() => Err(unknown(&error)),
+            result => unless_unimplemented(result),
+        }
+    }
+}
+
+fn unless_unimplemented<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if is_refusal(&error, Refusal::is_unimplemented) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn unknown(error: &Error) -> Error {
+    let reason = format!("a response was lost, and then: {error}");
+    ClientError::Unknown { reason }.into()
+}
+
+/// Whether `error` is a refusal that `matches` accepts.
+pub(super) fn is_refusal(error: &Error, matches: impl FnOnce(&Refusal) -> bool) -> bool {
+    matches!(error, Error::Client(ClientError::Refused(refusal)) if matches(refusal))
+}
+
+impl Inner {
+    /// Whether to take the server path.
+    pub(super) async fn has_job_api(&self) -> Result<bool, Error> {
+        let probe = || self.session.client().has_job_api(self.keys.name());
+        self.session().retry("probe for the job RPCs", probe).await
+    }
+
+    /// Retries a call until the server responds or the session ends.
+    async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        let attempt = || async {
+            // Set first, so that it stays set if this future is dropped.
+            let was_in_doubt = call.is_in_doubt.swap(true, Relaxed);
+            let result = request().await;
+            if !matches!(&result, Err(error) if error.outcome() == Outcome::Unknown) {
+                call.is_in_doubt.store(was_in_doubt, Relaxed);
+            }
+            result
+        };
+        match self.session().retry("job RPC", attempt).await {
+            Err(error) if is_refusal(&error, Refusal::is_lease_not_found) => {
+                self.session().check_now();
+                Err(Error::Lost(LossReason::Revoked))
+            }
+            result => result,
+        }
+    }
+
+    pub(super) async fn push_jobs(
+        &self,
+        request: &v1::PushJobsRequest,
+    ) -> Result<Option<v1::PushJobsResponse>, Error> {
+        let (call, client) = (Call::new(), self.session.client());
+        let result = self.send(&call, || client.push_jobs(request, &call.id));
+        call.conclude(result.await)
+    }
+
+    /// Returns `Some(None)` if the job was not claimed with this token.
+    pub(super) async fn fail_job(
+        &self,
+        request: &v1::FailJobRequest,
+    ) -> Result<Option<Option<v1::FailJobResponse>>, Error> {
+        let (call, client) = (Call::new(), self.session.client());
+        let is_stale = |it: &Refusal| it.code == baton_client::Code::FailedPrecondition;
+        match self
+            .send(&call, || client.fail_job(request, &call.id))
+            .await
+        {
+            // An earlier attempt would have been replayed, and a late one finds the claim gone too.
+            Err(error) if is_refusal(&error, is_stale) => Ok(Some(None)),
+            result => call.conclude(result.map(Some)),
+        }
+    }
+
+    /// Acknowledges and claims jobs. The response has every job that the call will ever claim, even after a lost response or once
+    /// `cancelled` has ended the wait for a job.
+    ///
+    /// Not cancel safe: a dropped call can leave a claim that lasts as long as the session.
+    pub(super) async fn next_jobs(
+        &self,
+        request: v1::NextJobsRequest,
+        cancelled: impl Future<Output = ()>,
+    ) -> Result<Option<v1::NextJobsResponse>, Error> {
+        let (call, client) = (Call::new(), self.session.client());
+        let result = tokio::select! {
+            biased;
+            result = self.send(&call, || client.next_jobs(&request, &call.id)) => result,
+            () = cancelled => Ok(v1::NextJobsResponse::default()),
+        };
+        let is_final = match &result {
+            Ok(response) => !response.jobs.is_empty() || request.most == Some(0),
+            // Claims end with the session.
+            Err(error) => matches!(error, Error::Lost(_)) && request.acknowledge.is_empty(),
+        };
+        if is_final || !call.is_in_doubt() {
+            return unless_unimplemented(result);
+        }
+        let done = Box::pin(self.abandon(request, &call.id)).await?;
+        match done.jobs.is_empty() && done.revision == 0 {
+            true => unless_unimplemented(result),
+            false => Ok(Some(done)),
+        }
+    }
+
+    /// Returns what a call has done, and keeps its attempts from doing more. If that takes too long, the session is no longer
+    /// renewed, so that an unknown claim expires.
+    async fn abandon(
+        &self,
+        mut request: v1::NextJobsRequest,
+        id: &RequestId,
+    ) -> Result<v1::NextJobsResponse, Error> {
+        request.abandon = true;
+        let abandon = || self.session.client().next_jobs(&request, id);
+        let done = self.session().until_settled(abandon).await;
+        done.map_err(|error| unknown(&error))
+    }
+}

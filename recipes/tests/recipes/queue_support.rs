@@ -1,0 +1,63 @@
+//! Fixtures of the queue tests. Against Baton they exercise the library's server path, and against etcd its portable path.
+
+use baton_client::{Put, v1};
+use baton_recipes::Queue;
+use prost::Message;
+
+use crate::support::{Server, deletes, puts};
+
+pub const ROOT: &str = "baton.recipes/queue/mail/";
+pub const JOBS: &str = "baton.recipes/queue/mail/job/";
+pub const CLAIMS: &str = "baton.recipes/queue/mail/claim/";
+pub const WAIT_QUEUE: &str = "baton.recipes/queue/mail/line/";
+pub const PAUSED: &str = "baton.recipes/queue/mail/config/paused";
+
+/// Opens the queue with a new session.
+pub async fn mail(server: &Server) -> Queue {
+    server.long_session().await.queue("mail").unwrap()
+}
+
+pub async fn is_server_path(server: &Server) -> bool {
+    server.client.has_job_api("mail").await.unwrap()
+}
+
+pub async fn store_policy(server: &Server, json: &str) {
+    let policy = Put::new(format!("{ROOT}config/policy"), json);
+    server.client.put(policy).await.unwrap();
+}
+
+pub fn next_jobs(path: &str, message: &[u8]) -> Option<v1::NextJobsRequest> {
+    path.ends_with("/NextJobs")
+        .then(|| Message::decode(message).unwrap())
+}
+
+/// Whether a call would push a plain job.
+pub fn pushes(path: &str, message: &[u8]) -> bool {
+    path.ends_with("/PushJobs") || puts(path, message, JOBS)
+}
+
+/// Whether a call would claim a job, or resolves the outcome of such a call.
+pub fn claims(path: &str, message: &[u8]) -> bool {
+    next_jobs(path, message).is_some_and(|it| it.most != Some(0)) || puts(path, message, CLAIMS)
+}
+
+/// Whether a call would acknowledge a plain job.
+pub fn acks(path: &str, message: &[u8]) -> bool {
+    next_jobs(path, message).is_some_and(|it| !it.acknowledge.is_empty())
+        || deletes(path, message, JOBS)
+}
+
+/// Whether a call would schedule the retry of a job.
+pub fn fails(path: &str, message: &[u8]) -> bool {
+    path.ends_with("/FailJob") || puts(path, message, &format!("{ROOT}later/"))
+}
+
+/// Whether a call reads or writes keys. Lease calls, watches and the probe for the job RPCs do not.
+pub fn is_queue_call(path: &str, message: &[u8]) -> bool {
+    match next_jobs(path, message) {
+        Some(request) => request.session != 0,
+        None => ["/Txn", "/Range", "/PushJobs", "/FailJob"]
+            .iter()
+            .any(|rpc| path.ends_with(rpc)),
+    }
+}

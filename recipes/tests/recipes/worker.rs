@@ -1,0 +1,202 @@
+//! The worker loop: outcomes, concurrency, lost claims and shutdown.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_client::{Delete, Put};
+use baton_recipes::{ActiveJob, Error, Failed, LossReason, Queue, Settled, Stop, Verdict, Worker};
+use tokio::sync::{Barrier, mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, mail};
+use crate::support::{Server, on_both};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// A worker that runs in a task.
+struct Running {
+    task: JoinHandle<Result<(), Error>>,
+    shutdown: Option<oneshot::Sender<()>>,
+    settled: mpsc::UnboundedReceiver<Settled>,
+}
+
+impl Running {
+    fn start<F>(worker: Worker, handler: impl Fn(ActiveJob) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Verdict, &'static str>> + Send + 'static,
+    {
+        let ((shutdown, requested), (report, settled)) =
+            (oneshot::channel(), mpsc::unbounded_channel());
+        let worker = worker.on_settled(move |_, settled| drop(report.send(settled.clone())));
+        let task = tokio::spawn(worker.run(handler, async { requested.await.unwrap_or(()) }));
+        Self {
+            task,
+            shutdown: Some(shutdown),
+            settled,
+        }
+    }
+
+    async fn next(&mut self) -> Settled {
+        self.settled.recv().await.unwrap()
+    }
+
+    async fn stop(&mut self) {
+        self.shutdown = None;
+        (&mut self.task).await.unwrap().unwrap();
+    }
+}
+
+/// A job whose handler has started, and the sender of that handler's result.
+type Started = (ActiveJob, oneshot::Sender<Result<Verdict, &'static str>>);
+
+/// Starts a worker whose handlers wait for the test to supply their results.
+fn remote_controlled(worker: Worker) -> (Running, mpsc::UnboundedReceiver<Started>) {
+    let (start, started) = mpsc::unbounded_channel();
+    let running = Running::start(worker, move |job| {
+        let (finish, result) = oneshot::channel();
+        start.send((job, finish)).unwrap();
+        async { result.await.unwrap() }
+    });
+    (running, started)
+}
+
+async fn with_jobs(server: &Server, jobs: &[&str]) -> Queue {
+    let queue = mail(server).await;
+    queue.push_all(jobs).await.unwrap();
+    queue
+}
+
+on_both! {
+    async fn handlers_run_concurrently_and_their_jobs_are_acknowledged(server: Server) {
+        let queue = mail(&server).await;
+        let all_running = Arc::new(Barrier::new(4));
+        let mut worker = Running::start(queue.worker().concurrency(4), move |_| {
+            let all_running = all_running.clone();
+            async move {
+                all_running.wait().await;
+                Ok(Verdict::Ack)
+            }
+        });
+        server.wait_for_count(WAIT_QUEUE, 1).await;
+        queue.push_all(["job"; 12]).await.unwrap();
+        for _ in 0..12 {
+            assert!(matches!(worker.next().await, Settled::Acked));
+        }
+        worker.stop().await;
+        server.wait_for_count(ROOT, 0).await;
+    }
+
+    async fn an_error_or_a_panic_fails_the_job_and_the_worker_continues(server: Server) {
+        let queue = with_jobs(&server, &["error", "panic", "good"]).await.attempts(1);
+        let mut worker = Running::start(queue.worker(), |job| async move {
+            match &job.payload()[..] {
+                b"error" => Err("no such user"),
+                b"panic" => panic!("out of range"),
+                _ => Ok(Verdict::Ack),
+            }
+        });
+        for _ in 0..2 {
+            assert!(matches!(worker.next().await, Settled::Failed(Failed::Dead)));
+        }
+        assert!(matches!(worker.next().await, Settled::Acked));
+        let dead = queue.dead_jobs(None, 10).await.unwrap();
+        let reasons: Vec<_> = dead.iter().map(|job| &job.reason).collect();
+        assert_eq!(reasons, ["no such user", "the handler panicked: out of range"]);
+    }
+
+    async fn a_handler_can_write_results_retry_or_bury(server: Server) {
+        let queue = with_jobs(&server, &["result", "retry", "bury"]).await;
+        let mut worker = Running::start(queue.worker(), |job| async move {
+            Ok(match &job.payload()[..] {
+                b"result" => Verdict::AckWith(vec![Put::new("result", "42").into()]),
+                b"retry" => Verdict::RetryIn(HOUR, "busy".to_owned()),
+                _ => Verdict::Bury("nonsense".to_owned()),
+            })
+        });
+        for _ in 0..3 {
+            worker.next().await;
+        }
+        let counts = queue.counts().await.unwrap();
+        assert_eq!((server.count("result").await, counts.delayed, counts.dead), (1, 1, 1));
+    }
+
+    async fn refused_results_fail_the_job(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await.attempts(1);
+        let too_many = || (0..200).map(|index| Delete::key(index.to_string()).into()).collect();
+        let mut worker = Running::start(queue.worker(), move |_| async move { Ok(Verdict::AckWith(too_many())) });
+        let settled = worker.next().await;
+        assert!(matches!(settled, Settled::Failed(Failed::Dead)), "{settled:?}");
+    }
+
+    async fn a_job_that_ends_within_the_grace_period_is_acknowledged_and_no_other_starts(server: Server) {
+        let queue = with_jobs(&server, &["first"]).await;
+        let (mut worker, mut started) = remote_controlled(queue.worker().concurrency(2).grace(HOUR));
+        let (_job, finish) = started.recv().await.unwrap();
+        server.wait_for_count(WAIT_QUEUE, 1).await;
+        worker.shutdown = None;
+        server.wait_for_count(WAIT_QUEUE, 0).await;
+        queue.push("second").await.unwrap();
+        finish.send(Ok(Verdict::Ack)).unwrap();
+        worker.stop().await;
+        assert!(started.try_recv().is_err());
+        assert_eq!(server.count(JOBS).await, 1);
+    }
+
+    async fn after_the_grace_period_a_job_is_released_once_its_handler_has_stopped(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await;
+        let (mut worker, mut started) = remote_controlled(queue.worker().grace(Duration::ZERO).stop_timeout(HOUR));
+        let (job, finish) = started.recv().await.unwrap();
+        worker.shutdown = None;
+        assert_eq!(job.stopped().await, Stop::Shutdown);
+        assert_eq!(server.count(CLAIMS).await, 1);
+        finish.send(Err("interrupted")).unwrap();
+        worker.stop().await;
+        assert_eq!(queue.try_pop().await.unwrap().unwrap().attempt(), 1);
+    }
+
+    async fn a_handler_that_does_not_stop_is_dropped(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await;
+        let impatient = queue.worker().grace(Duration::ZERO).stop_timeout(Duration::ZERO);
+        let (mut worker, mut started) = remote_controlled(impatient);
+        let (_job, finish) = started.recv().await.unwrap();
+        worker.stop().await;
+        assert!(finish.is_closed());
+        assert_eq!(queue.try_pop().await.unwrap().unwrap().attempt(), 1);
+    }
+
+    async fn dropping_the_worker_releases_its_jobs(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await;
+        let (worker, mut started) = remote_controlled(queue.worker().grace(HOUR).stop_timeout(Duration::ZERO));
+        let _started = started.recv().await.unwrap();
+        worker.task.abort();
+        assert_eq!(queue.pop().await.unwrap().attempt(), 1);
+    }
+
+    async fn a_handler_learns_that_its_job_was_cancelled(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await;
+        let (mut worker, mut started) = remote_controlled(queue.worker().stop_timeout(HOUR));
+        let (job, finish) = started.recv().await.unwrap();
+        server.client.delete(Delete::prefix(ROOT)).await.unwrap();
+        assert_eq!(job.stopped().await, Stop::Lost(LossReason::Removed));
+        finish.send(Err("interrupted")).unwrap();
+        assert!(matches!(worker.next().await, Settled::Lost(LossReason::Removed)));
+    }
+
+    async fn the_worker_fails_when_its_session_ends(server: Server) {
+        let session = server.long_session().await;
+        let queue = session.queue("mail").unwrap();
+        queue.push("job").await.unwrap();
+        let (worker, mut started) = remote_controlled(queue.worker().stop_timeout(Duration::ZERO));
+        let _started = started.recv().await.unwrap();
+        server.revoke(&session).await;
+        let error = worker.task.await.unwrap().unwrap_err();
+        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
+    }
+
+    async fn a_concurrency_of_zero_is_rejected(server: Server) {
+        let worker = mail(&server).await.worker().concurrency(0);
+        let error = worker.run(|_| async { Ok::<_, Error>(()) }, pending()).await.unwrap_err();
+        assert_eq!(error.to_string(), "worker concurrency must be at least 1, got 0");
+    }
+}
