@@ -180,33 +180,24 @@ impl Coordinator {
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<(Waiter, i64, i64), RpcError> {
-        self.admit_waiter(name, value.as_ref()).await?;
         let lease = match lease {
             0 => Box::pin(self.orphan_lease(caller, name)).await?,
             lease => lease,
         };
+        let cost = pair_cost(name.len() + value.as_ref().map_or(0, Bytes::len));
+        let seat = self.rpc.admit_acquisition(caller, cost).await?;
         let positions = vec![Position::exclusive(name, lease)];
         let waiter = self
             .wait_queues
             .enter(caller, positions, lease, value)
             .await?;
         // Elections are exempt: a session may legitimately lead one forever while it waits in another.
+        drop(seat);
         if kind == Kind::Lock && !waiter.is_first {
             Box::pin(self.check_deadlock(caller, &waiter, lease)).await?;
         }
         let since = self.turn(caller, kind, &waiter).await?;
         Ok((waiter, lease, since))
-    }
-
-    /// Applies admission control to a new waiter's key.
-    pub(crate) async fn admit_waiter(
-        &self,
-        name: &[u8],
-        value: Option<&Bytes>,
-    ) -> Result<(), RpcError> {
-        let pair_bytes = name.len() + value.map_or(0, Bytes::len);
-        self.rpc.admission.space(pair_cost(pair_bytes)).await?;
-        Ok(self.rpc.admission.backlog()?)
     }
 
     /// Waits until `waiter` acquires, and returns the revision at which it did.

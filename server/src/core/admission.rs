@@ -1,4 +1,4 @@
-//! Admission control: rejects writes before they are proposed if the store is over quota or applying lags too far behind.
+//! Admission control: rejects writes before they are proposed if they would exceed the storage quota or the memory limit.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use metrics::counter;
 use super::proposal::INTERNAL_CALLER;
 use crate::base::log_throttle::LogThrottle;
 use crate::base::memory;
-use crate::core::{Core, ProposeError};
+use crate::core::Core;
 
 /// Assumed storage overhead of a key-value pair.
 const PAIR_OVERHEAD_BYTES: u64 = 256;
@@ -23,20 +23,16 @@ const LEASE_BYTES: u64 = 64;
 /// Assumed memory of a live key with a small value. The index keeps every live key in memory.
 const KEY_MEMORY_BYTES: u64 = 256;
 
-/// Rejects writes that exceed the quota or would overload this member.
+/// Rejects writes for which this member has no room.
 #[derive(Clone)]
 pub struct Admission {
     core: Core,
-    /// `None`: no limit.
-    quota_bytes: Option<u64>,
     logged: Arc<LogThrottle<()>>,
 }
 
 impl fmt::Debug for Admission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Admission")
-            .field("quota_bytes", &self.quota_bytes)
-            .finish_non_exhaustive()
+        f.debug_struct("Admission").finish_non_exhaustive()
     }
 }
 
@@ -45,40 +41,19 @@ impl fmt::Debug for Admission {
 pub struct NoSpace;
 
 impl Admission {
-    /// Creates the admission control with a storage quota, or `None` for no limit.
-    pub fn new(core: Core, quota_bytes: Option<u64>) -> Self {
+    /// Creates the admission control of the member behind `core`.
+    pub fn new(core: Core) -> Self {
         Self {
             core,
-            quota_bytes,
             logged: Arc::default(),
         }
-    }
-
-    /// Returns the quota, or 0 if there is none.
-    pub fn quota_bytes(&self) -> u64 {
-        self.quota_bytes.unwrap_or(0)
     }
 
     /// Whether more than three quarters of the quota are in use.
     pub fn is_nearly_full(&self) -> bool {
         let used = self.core.state().read().size_bytes();
-        self.quota_bytes.is_some_and(|quota| used > quota / 4 * 3)
-    }
-
-    /// Checks the apply backlog for an acquisition.
-    ///
-    /// # Errors
-    /// Too many committed entries are waiting to be applied.
-    pub fn backlog(&self) -> Result<(), ProposeError> {
-        self.core.check_backlog(Priority::Acquire)
-    }
-
-    /// Like [`space_for`](Self::space_for), for a write that may be entitled to the reserve.
-    ///
-    /// # Errors
-    /// The store is full, and the alarm could not be raised.
-    pub async fn space(&self, cost: u64) -> Result<(), NoSpace> {
-        self.space_for(cost, Priority::Acquire).await
+        let quota = self.core.identity().quota_bytes;
+        quota.is_some_and(|quota| used > quota / 4 * 3)
     }
 
     /// Checks that `cost` more bytes fit in the quota. If not, raises the `NOSPACE` alarm, under which the state machine refuses
@@ -90,7 +65,7 @@ impl Admission {
         if cost == 0 {
             return Ok(());
         }
-        let quota = self.quota_bytes.unwrap_or(u64::MAX);
+        let quota = self.core.identity().quota_bytes.unwrap_or(u64::MAX);
         let member_id = self.core.member_id();
         let raised = {
             let state = self.core.state().read();

@@ -78,8 +78,7 @@ impl Context {
         let seconds = i64::from(ttl_ms.div_ceil(1000));
         if !ttl_ms.is_multiple_of(1000) || seconds < self.limits.min_lease_ttl {
             let id = self.lease_ids.draw();
-            self.admission.space(lease_cost()).await?;
-            self.admission.backlog()?;
+            let _seat = self.admit_acquisition(caller, lease_cost()).await?;
             match self.core.propose(caller, GrantLease { id, ttl_ms }).await {
                 // Fall back to whole seconds, which every release supports.
                 Err(ProposeError::MembersTooOld) => {}

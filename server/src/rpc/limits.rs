@@ -15,8 +15,6 @@ pub struct Limits {
     pub max_txn_ops: usize,
     /// Maximum request size.
     pub max_request_bytes: usize,
-    /// Storage quota, or `None` for no limit.
-    pub quota_bytes: Option<u64>,
     /// Minimum lease TTL, in seconds.
     pub min_lease_ttl: i64,
     /// Minimum TTL of a lease that the server renews for a hold.
@@ -44,7 +42,6 @@ impl Limits {
         Self {
             max_txn_ops: config.max_txn_ops,
             max_request_bytes: config.max_request_bytes,
-            quota_bytes: config.quota_backend_bytes,
             min_lease_ttl: min_lease_ttl(config.election_timeout, config.heartbeat_interval),
             min_hold_ttl: config.heartbeat_interval * 3,
             keep_holds_on_disconnect: config.keep_holds_on_disconnect,

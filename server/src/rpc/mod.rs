@@ -5,6 +5,7 @@ pub(crate) mod header;
 mod lease;
 mod limits;
 pub(crate) mod metadata;
+mod priority;
 mod rate_limit;
 pub(crate) mod receipt;
 pub(crate) mod validate;
@@ -37,7 +38,7 @@ impl Context {
     pub(crate) fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
         Self {
             compactor: Arc::new(Compactor::new(limits.compaction_pace, core.pins().clone())),
-            admission: Admission::new(core.clone(), limits.quota_bytes),
+            admission: Admission::new(core.clone()),
             lease_ids: Arc::new(lease::Ids::new(core.seed())),
             core,
             lessor,

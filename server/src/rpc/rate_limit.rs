@@ -4,17 +4,18 @@ use std::any::Any;
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
-use baton_proto::{v1, v3electionpb, v3lockpb};
-use baton_recipes_core::job_queue;
+use baton_proto::v1;
+use baton_recipes_core::job_queue::{Dir, split_key};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::State;
 use tonic::Streaming;
 
 use super::error::RpcError;
+use super::priority;
 use crate::core::Core;
 
 /// Takes a token from the caller's bucket, if the caller has one and the request is not exempt.
-pub(super) fn charge(core: &Core, caller: &Caller, request: &dyn Any) -> Result<(), RpcError> {
+pub(super) fn charge(core: &Core, caller: &Caller, request: &impl Any) -> Result<(), RpcError> {
     let limits = &core.shared.auth.rate_limits;
     if limits.is_empty() || is_exempt(request) {
         return Ok(());
@@ -30,45 +31,19 @@ fn recovers_claims(txn: &pb::TxnRequest) -> bool {
     let Some(pb::request_op::Request::RequestRange(read)) = first else {
         return false;
     };
-    let in_queues = read.key.strip_prefix(job_queue::PREFIX.as_bytes());
-    let directory = in_queues.and_then(|key| key.split(|byte| *byte == b'/').nth(1));
-    directory.is_some_and(|directory| directory == b"claim")
+    matches!(split_key(&read.key), Some((_, Dir::Claim)))
         && read.range_end.is_empty()
         && !State::is_write_txn(txn)
 }
 
-fn is_exempt(request: &dyn Any) -> bool {
-    macro_rules! is_one_of {
-        ($($kind:ty),+ $(,)?) => { $(request.is::<$kind>())||+ };
-    }
-    if let Some(txn) = request.downcast_ref() {
-        return Priority::of_txn(txn) <= Priority::Release || recovers_claims(txn);
-    }
-    if let Some(delete) = request.downcast_ref() {
-        return Priority::of_delete(delete) <= Priority::Release;
-    }
-    if let Some(hold) = request.downcast_ref::<v1::HoldRequest>() {
-        // Resuming a hold renews its lease.
-        return hold.fencing_token != 0;
-    }
-    is_one_of!(
-        // Renewals, and the calls with which a holder learns whether it has lost its lock.
-        Streaming<pb::LeaseKeepAliveRequest>,
-        v1::ExtendJobsRequest,
-        pb::LeaseTimeToLiveRequest,
-        Streaming<pb::WatchRequest>,
-        // Releases.
-        pb::LeaseRevokeRequest,
-        v3lockpb::UnlockRequest,
-        v3electionpb::ResignRequest,
-        v1::ReleaseRequest,
-        v1::HandOverRequest,
-        v1::AcknowledgeJobRequest,
-        v1::AcknowledgeJobsRequest,
-        v1::FailJobRequest,
-        v1::ReturnJobRequest,
+fn is_exempt(request: &impl Any) -> bool {
+    let any: &dyn Any = request;
+    priority::of(request).is_some_and(|priority| priority <= Priority::Release)
+        || any.downcast_ref().is_some_and(recovers_claims)
+        // A holder must learn whether it has lost its lock.
+        || any.is::<pb::LeaseTimeToLiveRequest>()
+        || any.is::<Streaming<pb::WatchRequest>>()
         // An administrator must be able to lift its own limit.
-        v1::SetQuotaRequest,
-        v1::RemoveQuotaRequest,
-    )
+        || any.is::<v1::SetQuotaRequest>()
+        || any.is::<v1::RemoveQuotaRequest>()
 }

@@ -7,23 +7,24 @@ use prost::Message;
 
 use super::Context;
 use super::error::RpcError;
-use super::{Limits, header, validate};
+use super::{Limits, header, priority, validate};
 use crate::base::core_thread;
+use crate::core::Committed;
 use crate::core::admission::{lease_cost, put_cost, txn_cost};
-use crate::core::overload::has_ranges;
+use crate::core::overload::{WriteSeat, has_ranges};
 use crate::core::proposal::Proposal;
 
 /// A request that changes the state, with the checks that precede its proposal.
-pub(crate) trait Write: Proposal<Response: Message> + Message + Clone {
+pub(crate) trait Write: Proposal<Response: Message> + Message + Clone + 'static {
     /// Estimated number of bytes that the request may add to the store.
     fn cost(&self) -> u64 {
         0
     }
 
-    /// Decides how early the request is refused when the store is full or the member is overloaded. The default suits
-    /// administration, which must keep working then.
+    /// Decides how early the request is refused when the store is full or the member is overloaded. Administration must keep
+    /// working then, and counts as a release.
     fn priority(&self) -> Priority {
-        Priority::Release
+        priority::of(self).unwrap_or(Priority::Release)
     }
 
     /// Whether applying the request visits a range of keys.
@@ -70,6 +71,34 @@ impl Context {
             Ok(response)
         }
     }
+
+    /// Admits and proposes a write that the server has built and validated. `cost` is as in [`Write::cost`].
+    pub(crate) async fn write_planned<P: Proposal + Message>(
+        &self,
+        caller: &Caller,
+        request: P,
+        priority: Priority,
+        cost: u64,
+    ) -> Result<Committed<P::Response>, RpcError> {
+        self.admission.space_for(cost, priority).await?;
+        let weight = cost.max(request.encoded_len() as u64);
+        let seat = self.core.admit_write(caller, priority, weight).await?;
+        let committed = self.core.propose(caller, request).await?;
+        seat.committed(&self.core);
+        Ok(committed)
+    }
+
+    /// Admits an acquisition that a recipe proposes itself, and that may add `cost` bytes to the store. Keep the seat until the
+    /// write is applied, but not while waiting for another client.
+    pub(crate) async fn admit_acquisition(
+        &self,
+        caller: &Caller,
+        cost: u64,
+    ) -> Result<WriteSeat, RpcError> {
+        let priority = Priority::Acquire;
+        self.admission.space_for(cost, priority).await?;
+        Ok(self.core.admit_write(caller, priority, cost).await?)
+    }
 }
 
 macro_rules! header {
@@ -85,10 +114,6 @@ impl Write for pb::PutRequest {
         put_cost(self)
     }
 
-    fn priority(&self) -> Priority {
-        Priority::of_put(self)
-    }
-
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
         validate::put(self)
     }
@@ -97,10 +122,6 @@ impl Write for pb::PutRequest {
 }
 
 impl Write for pb::DeleteRangeRequest {
-    fn priority(&self) -> Priority {
-        Priority::of_delete(self)
-    }
-
     fn has_ranges(&self) -> bool {
         !self.range_end.is_empty()
     }
@@ -139,10 +160,6 @@ impl Write for pb::TxnRequest {
 impl Write for pb::LeaseGrantRequest {
     fn cost(&self) -> u64 {
         lease_cost()
-    }
-
-    fn priority(&self) -> Priority {
-        Priority::Acquire
     }
 
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {

@@ -15,7 +15,6 @@ use crate::coordination::observe::{self, Leaders};
 use crate::coordination::wait_queue;
 use crate::core::admission::txn_cost;
 use crate::core::scan;
-use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::validate::check_unreserved;
 use crate::rpc::{header, metadata};
@@ -34,9 +33,7 @@ impl Election {
 
     /// Writes the value if the leader key is still current. Returns the resulting revision.
     async fn put(&self, caller: &Caller, request: pb::ProclaimRequest) -> Result<i64, RpcError> {
-        let Context {
-            core, admission, ..
-        } = &self.coordinator.rpc;
+        let rpc = &self.coordinator.rpc;
         let leader = request.leader.ok_or(RpcError::LeaderNotProvided)?;
         if leader.key.is_empty() {
             return Err(RpcError::KeyNotProvided);
@@ -46,9 +43,8 @@ impl Election {
             return Err(RpcError::ElectionNotLeader);
         }
         let put = txn::put_if_created(&leader.key, leader.rev, request.value);
-        admission.space(txn_cost(&put)).await?;
-        admission.backlog()?;
-        let committed = core.propose(caller, put).await?;
+        let _seat = rpc.admit_acquisition(caller, txn_cost(&put)).await?;
+        let committed = rpc.core.propose(caller, put).await?;
         match committed.response.succeeded {
             true => Ok(committed.revision),
             false => Err(RpcError::ElectionNotLeader),

@@ -45,9 +45,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
-        let Context {
-            core, admission, ..
-        } = &self.rpc;
+        let core = &self.rpc.core;
         metadata::admit(core, &request, metadata::Call::UnaryOnLearner)?;
         let raft = core.raft_status();
         let (revision, in_use, alarms, version, level) = {
@@ -89,7 +87,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
             db_size_in_use: bytes(in_use),
             is_learner: raft.is_learner,
             storage_version: version.map_or_else(String::new, ClusterVersion::to_storage_version),
-            db_size_quota: bytes(admission.quota_bytes()),
+            db_size_quota: bytes(core.identity().quota_bytes.unwrap_or(0)),
             downgrade_info: Some(pb::DowngradeInfo::default()),
             level,
         }))

@@ -233,7 +233,8 @@ impl V2 {
             }
             // The event holds a second copy of the key and value.
             let cost = pair_cost(above + 2 * (change.key.len() + change.value.len()));
-            self.admission.space(cost).await.map_err(raft_error)?;
+            let space = self.admission.space_for(cost, Priority::Acquire);
+            space.await.map_err(raft_error)?;
         }
         let bytes = pair_cost(change.key.len() + change.value.len());
         let seat = self.core.admit_write(caller, Priority::Bulk, bytes).await;

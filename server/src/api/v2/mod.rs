@@ -83,16 +83,15 @@ pub struct V2 {
 }
 
 impl V2 {
-    /// Creates the handler for the member behind `core`. `quota_bytes` is its storage quota.
+    /// Creates the handler for the member behind `core`.
     pub fn new(
         core: Core,
         authenticator: Authenticator,
         auth: Arc<Auth>,
         watchers: Arc<Watchers>,
-        quota_bytes: Option<u64>,
     ) -> Self {
         Self {
-            admission: Admission::new(core.clone(), quota_bytes),
+            admission: Admission::new(core.clone()),
             core,
             authenticator,
             auth,

@@ -79,6 +79,7 @@ impl Unapplied {
             Op::Put(_)
             | Op::DeleteRange(_)
             | Op::Txn(_)
+            | Op::QueueStep(_)
             | Op::Compact(_)
             | Op::AssignToken(_)
             | Op::BeginStateHash(_)

@@ -88,8 +88,7 @@ impl Coordinator {
                 success: batch.iter().map(ask).collect(),
                 ..TxnRequest::default()
             };
-            self.rpc.admission.space(txn_cost(&txn)).await?;
-            self.rpc.admission.backlog()?;
+            let _seat = self.rpc.admit_acquisition(caller, txn_cost(&txn)).await?;
             let responses = self
                 .core()
                 .propose(INTERNAL_CALLER, txn)
