@@ -4,15 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
+use baton_client::simulation::chance;
 use baton_client::{Client, Get, Outcome, Txn};
-use baton_recipes_core::rate_limiter::{self, RESERVATION_MAX, Rate};
+use baton_recipes_core::rate_limiter::{
+    self, Bucket, Rate, RateError, Request, Reservation, Waiter,
+};
 use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Error;
 use crate::contention::Contention;
 use crate::retry::{Backoff, is_transient};
+use crate::task::run_detached;
 use crate::wall_clock::now;
+
+/// Time that the server gets to respond, however short the caller's timeout is.
+const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// A rate limiter that all processes share. Cheap to clone.
 ///
@@ -23,8 +33,31 @@ pub struct RateLimiter {
     client: Client,
     key: Bytes,
     rate: Rate,
-    /// Serializes this process's requests, which would otherwise conflict with each other.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    shared: Arc<Shared>,
+}
+
+/// The state that a limiter shares with its clones.
+#[derive(Debug, Default)]
+struct Shared {
+    /// FIFO queue of the waiters, of which only the first polls the server.
+    waiters: Mutex<()>,
+    /// Serializes the compare-and-swaps, which would otherwise conflict with each other.
+    turn: Mutex<()>,
+    /// Has one receiver for each reservation that is neither used nor refunded.
+    unsettled: watch::Sender<()>,
+}
+
+/// The result of one attempt to reserve permits.
+enum Attempt {
+    Reserved(Permits),
+    /// It is too early to reserve; try again after this pause.
+    Pause(Duration),
+    /// The permits cannot be valid by the deadline.
+    TooLate,
+}
+
+fn invalid(error: RateError) -> Error {
+    Error::Invalid(error.to_string())
 }
 
 impl RateLimiter {
@@ -40,24 +73,15 @@ impl RateLimiter {
         per: Duration,
     ) -> Result<Self, Error> {
         let name = name.as_ref();
-        let reason = match per.checked_div(permits) {
-            _ if name.is_empty() => "name must not be empty",
-            None | Some(Duration::ZERO) => {
-                "permits and period must be greater than zero, with at most one permit per nanosecond"
-            }
-            Some(interval) => {
-                return Ok(Self {
-                    client: client.clone(),
-                    key: rate_limiter::key(name),
-                    rate: Rate {
-                        interval,
-                        burst: permits,
-                    },
-                    turn: Arc::default(),
-                });
-            }
-        };
-        Err(Error::Invalid(format!("rate limiter {reason}")))
+        if name.is_empty() {
+            return Err(Error::Invalid("rate limiter name must not be empty".into()));
+        }
+        Ok(Self {
+            client: client.clone(),
+            key: rate_limiter::key(name),
+            rate: Rate::new(permits, per).map_err(invalid)?,
+            shared: Arc::default(),
+        })
     }
 
     /// Sets the burst size: the number of permits that can be acquired at once after an idle period. The minimum is 1.
@@ -69,7 +93,8 @@ impl RateLimiter {
 
     /// Waits for a permit.
     ///
-    /// Dropping the future early may waste a permit.
+    /// Dropping the future consumes no permit: a waiter reserves its permit only 50 ms before the permit is valid, and an unused
+    /// reservation is refunded in the background unless another client has already reserved the next permit.
     ///
     /// # Errors
     /// [`Error::Client`] if the server rejects the request. While the server is unreachable, the call keeps waiting.
@@ -79,16 +104,26 @@ impl RateLimiter {
 
     /// Waits for several permits at once.
     ///
+    /// The permits are reserved when the first of them is almost valid. Dropping the future after that refunds them in the
+    /// background; see [`flush`](Self::flush).
+    ///
     /// # Errors
     /// [`Error::Invalid`] if `permits` exceeds the burst size, and the same as [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u32) -> Result<(), Error> {
-        loop {
-            let (wait, is_reserved) = self.reserve(permits, RESERVATION_MAX).await?;
-            if is_reserved {
-                tokio::time::sleep(wait).await;
-                return Ok(());
-            }
-            tokio::time::sleep(wait.saturating_sub(RESERVATION_MAX / 2)).await;
+        self.acquire_by(permits, None).await.map(drop)
+    }
+
+    /// Waits at most `timeout` for `permits` permits, and fails early if they cannot be valid in time. A timeout of zero acquires
+    /// only permits that are available now. The server always gets two seconds to respond.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], in which case no permit was consumed, and the same as [`acquire_many`](Self::acquire_many).
+    pub async fn acquire_timeout(&self, permits: u32, timeout: Duration) -> Result<(), Error> {
+        let acquire = self.acquire_by(permits, Instant::now().checked_add(timeout));
+        match tokio::time::timeout(timeout.max(RESPONSE_TIMEOUT_MIN), acquire).await {
+            Ok(Ok(true)) => Ok(()),
+            Ok(Ok(false)) | Err(_) => Err(Error::TimedOut(timeout)),
+            Ok(Err(error)) => Err(error),
         }
     }
 
@@ -97,37 +132,69 @@ impl RateLimiter {
     /// # Errors
     /// The same as [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<bool, Error> {
-        let (_, is_reserved) = self.reserve(1, Duration::ZERO).await?;
-        Ok(is_reserved)
+        self.acquire_by(1, Some(Instant::now())).await
     }
 
-    /// Reserves `permits` unless the wait for them would exceed `patience`. Returns the wait and whether they were reserved.
-    async fn reserve(&self, permits: u32, patience: Duration) -> Result<(Duration, bool), Error> {
-        if permits > self.rate.burst {
-            return Err(Error::Invalid(format!(
-                "cannot acquire {permits} permits at once: the burst is {}; request fewer, or raise the burst",
-                self.rate.burst
-            )));
+    /// Waits until every reservation of this limiter and its clones is used or refunded. Call it before the process exits, so
+    /// that the refunds of cancelled calls reach the server.
+    pub async fn flush(&self) {
+        self.shared.unsettled.closed().await;
+    }
+
+    /// Waits for `permits`. Returns false if they cannot be valid by `deadline`.
+    async fn acquire_by(&self, permits: u32, deadline: Option<Instant>) -> Result<bool, Error> {
+        let request = self.rate.request(permits).map_err(invalid)?;
+        let first = self.shared.waiters.lock();
+        let first = match deadline {
+            None => Some(first.await),
+            // A waiter whose deadline passes in the queue still makes one attempt.
+            Some(deadline) => tokio::time::timeout_at(deadline, first).await.ok(),
+        };
+        let mut waiter = Waiter::default();
+        loop {
+            match self.reserve(request, deadline, &mut waiter).await? {
+                Attempt::Reserved(permits) => {
+                    drop(first);
+                    permits.consume().await;
+                    return Ok(true);
+                }
+                Attempt::Pause(pause) => sleep(pause).await,
+                Attempt::TooLate => return Ok(false),
+            }
         }
-        let _turn = self.turn.lock().await;
+    }
+
+    /// Reserves the permits if it is time to. Retries after conflicts and transient errors.
+    async fn reserve(
+        &self,
+        request: Request,
+        deadline: Option<Instant>,
+        waiter: &mut Waiter,
+    ) -> Result<Attempt, Error> {
+        let _turn = self.shared.turn.lock().await;
         let (mut backoff, mut contention) = (Backoff::new(), Contention::new());
         // `None` until the key has been read.
         let mut found: Option<Vec<KeyValue>> = None;
         loop {
             let response = match &found {
-                None => self
-                    .client
-                    .get(Get::key(&self.key))
-                    .await
-                    .map(|get| get.kvs),
+                None => match self.client.get(Get::key(&self.key)).await {
+                    Ok(get) => Ok(get.kvs),
+                    Err(error) => Err(error.into()),
+                },
                 Some(kvs) => {
-                    let (wait, request) = self.rate.reserve(&self.key, kvs.first(), now(), permits);
-                    if wait > patience {
-                        return Ok((wait, false));
+                    let bucket = Bucket::new(kvs.first(), now(), request);
+                    let quote = bucket.quote(request);
+                    let left = deadline.map_or(Duration::MAX, |at| at - Instant::now());
+                    if quote.wait > left {
+                        return Ok(Attempt::TooLate);
                     }
-                    match self.client.txn(Txn { request }).await {
-                        Ok(response) if response.succeeded => return Ok((wait, true)),
-                        response => response.map(|response| pairs(&response, 0).to_vec()),
+                    if let Some(pause) = waiter.pause(&quote, chance()) {
+                        return Ok(Attempt::Pause(pause.min(quote.wait.max(left / 2))));
+                    }
+                    match self.commit(bucket, quote).await {
+                        Ok(Ok(permits)) => return Ok(Attempt::Reserved(permits)),
+                        Ok(Err(current)) => Ok(current),
+                        Err(error) => Err(error),
                     }
                 }
             };
@@ -137,14 +204,85 @@ impl RateLimiter {
                     found = (!is_outdated).then_some(kvs);
                 }
                 // A reservation whose response was lost is forfeited, which errs on the side of a lower rate.
-                Err(error) if is_transient(&error) || error.outcome() == Outcome::Unknown => {
+                Err(Error::Client(error))
+                    if is_transient(&error) || error.outcome() == Outcome::Unknown =>
+                {
                     let key = &*String::from_utf8_lossy(&self.key);
                     tracing::debug!(key, "retrying permit request: {error}");
                     found = None;
                     backoff.pause().await;
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Stores a reservation, or returns the key's current state after a conflict. Cancellation refunds the reservation.
+    async fn commit(
+        &self,
+        mut bucket: Bucket,
+        reservation: Reservation,
+    ) -> Result<Result<Permits, Vec<KeyValue>>, Error> {
+        let valid_at = Instant::now() + reservation.wait;
+        bucket.take(&reservation);
+        let (client, key) = (self.client.clone(), self.key.clone());
+        let unsettled = self.shared.unsettled.subscribe();
+        run_detached(async move {
+            let request = bucket.commit(&key);
+            let response = client.txn(Txn { request }).await?;
+            if !response.succeeded {
+                return Ok(Err(pairs(&response, 0).to_vec()));
+            }
+            let refund = Some(Refund {
+                client,
+                key,
+                reservation,
+                _unsettled: unsettled,
+            });
+            Ok(Ok(Permits { valid_at, refund }))
+        })
+        .await
+    }
+}
+
+/// Reserved permits. Dropping them refunds them in the background.
+struct Permits {
+    valid_at: Instant,
+    /// `None` once the permits are consumed.
+    refund: Option<Refund>,
+}
+
+struct Refund {
+    client: Client,
+    key: Bytes,
+    reservation: Reservation,
+    _unsettled: watch::Receiver<()>,
+}
+
+impl Permits {
+    /// Waits until the permits are valid, and consumes them.
+    async fn consume(mut self) {
+        // Even an elapsed timer waits for the next tick.
+        if self.valid_at > Instant::now() {
+            sleep_until(self.valid_at).await;
+        }
+        self.refund = None;
+    }
+}
+
+impl Drop for Permits {
+    fn drop(&mut self) {
+        if let (Some(refund), Ok(runtime)) = (self.refund.take(), Handle::try_current()) {
+            runtime.spawn(refund.send());
+        }
+    }
+}
+
+impl Refund {
+    async fn send(self) {
+        let request = self.reservation.refund(&self.key);
+        if let Err(error) = self.client.txn(Txn { request }).await {
+            tracing::debug!("cannot refund unused permits: {error}");
         }
     }
 }

@@ -3,14 +3,19 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use baton_recipes::RateLimiter;
+use baton_recipes::{Error, RateLimiter};
 use clap::Args;
 
-use super::timeout::{seconds, within};
+use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::go;
 use crate::output::flush_stderr;
+use crate::signals::{Signals, exit_code_for};
 use crate::supervisor::exec_program;
+
+/// Longest delay of the exit for refunding permits.
+const REFUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Run a command under a cluster-wide rate limit
 #[derive(Args, Debug)]
@@ -18,7 +23,8 @@ use crate::supervisor::exec_program;
     override_usage = "batonctl rate [options] <NAME> --limit=<NUMBER> [-- COMMAND...]",
     after_help = "\
 Waits for a permit, then executes the command in place of batonctl. Without a command, exits as soon
-as it has the permit. All callers must use the same --limit, --per and --burst.
+as it has the permit. All callers must use the same --limit, --per and --burst. A caller that times
+out or is interrupted consumes no permit.
 
 Examples:
   batonctl rate sms --limit=100 -- ./send-text 42           # 100 per second across all machines
@@ -46,7 +52,7 @@ pub struct Rate {
     /// Exit with code 75 instead of waiting if no permit is available
     #[arg(long = "try", conflicts_with_all = ["permits", "timeout"])]
     only_try: bool,
-    /// Give up after this long and exit with code 75
+    /// Exit with code 75 if the permits cannot be acquired within this time; 0 does not wait
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     timeout: Option<Duration>,
 }
@@ -57,21 +63,50 @@ impl Rate {
         if let Some(burst) = self.burst {
             limiter = limiter.burst(burst);
         }
-        if self.only_try {
-            if !limiter.try_acquire().await? {
-                return Err(Failure::new(
-                    NOT_OBTAINED,
-                    format!("rate limiter {:?} has no permit available", self.name),
-                ));
-            }
-        } else {
-            let failed = format!("rate limiter {:?} granted no permit", self.name);
-            within(self.timeout, limiter.acquire_many(self.permits), &failed).await?;
-        }
+        let acquired = tokio::select! {
+            biased;
+            failure = self.interrupted() => Err(failure),
+            acquired = self.acquire(&limiter) => acquired,
+        };
+        let _ = tokio::time::timeout(REFUND_TIMEOUT, limiter.flush()).await;
+        acquired?;
         let Some((program, arguments)) = self.command.split_first() else {
             return Ok(());
         };
         flush_stderr();
         Err(Failure::silent(exec_program(program, arguments)))
+    }
+
+    async fn acquire(&self, limiter: &RateLimiter) -> Result<()> {
+        let refused = |why: &str| {
+            let text = format!("rate limiter {:?} {why}", self.name);
+            Err(Failure::new(NOT_OBTAINED, text))
+        };
+        match self.timeout {
+            None if self.only_try => match limiter.try_acquire().await? {
+                true => Ok(()),
+                false => refused("has no permit available"),
+            },
+            None => Ok(limiter.acquire_many(self.permits).await?),
+            Some(timeout) => match limiter.acquire_timeout(self.permits, timeout).await {
+                Err(Error::TimedOut(_)) => refused(&format!(
+                    "granted no permit within {}",
+                    go::duration(timeout)
+                )),
+                acquired => Ok(acquired?),
+            },
+        }
+    }
+
+    /// Resolves on a termination signal, if the wait may have permits to refund.
+    async fn interrupted(&self) -> Failure {
+        // A single permit is not reserved in advance, so the default action can stay. Unlike an exit code, it ends a shell loop.
+        if self.permits <= 1 {
+            return std::future::pending().await;
+        }
+        match Signals::new(!self.command.is_empty()) {
+            Ok(mut signals) => Failure::silent(exit_code_for(signals.end().await)),
+            Err(error) => error.into(),
+        }
     }
 }
