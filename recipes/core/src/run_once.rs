@@ -5,6 +5,12 @@
 //! baton.recipes/once/<name>/result         exists once the task has succeeded
 //! ```
 
+use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::mvccpb::KeyValue;
+use bytes::Bytes;
+
+use crate::txn::{delete, if_created, put, when};
+
 /// Prefix of all tasks.
 pub const PREFIX: &str = "baton.recipes/once/";
 
@@ -25,4 +31,16 @@ pub fn is_lock(name: &[u8]) -> bool {
 /// Returns the key of a task's result.
 pub fn result_key(name: &str) -> String {
     format!("{PREFIX}{name}/result")
+}
+
+/// Returns the transaction that stores a task's first result and releases its lock, if `holder` still holds the lock.
+pub fn complete(name: &str, holder: &KeyValue, result: Bytes) -> TxnRequest {
+    let key = result_key(name).into();
+    when(
+        vec![
+            if_created(&holder.key, holder.create_revision),
+            if_created(&key, 0),
+        ],
+        vec![put(&key, result, 0), delete(&holder.key)],
+    )
 }
