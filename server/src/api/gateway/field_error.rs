@@ -44,7 +44,21 @@ pub(super) fn explain(text: &[u8], request: MessageDescriptor, path: &Path) -> O
     Some(format!("invalid value {quoted}: expected {expected}"))
 }
 
-fn accepted(kind: &Kind) -> String {
+/// Describes a parser error, with the remedy if its cause is a common one.
+pub(super) fn explain_syntax(text: &[u8], error: &serde_json::Error) -> String {
+    let error = error.to_string();
+    match text {
+        [0xef, 0xbb, 0xbf, ..] => "the body starts with a byte order mark: remove it".to_owned(),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the body is UTF-16: convert it to UTF-8".to_owned(),
+        _ if error.starts_with("control character") => format!(
+            "{error}: write a line break as \\n and a tab as \\t, and encode bytes with `base64 -w0`"
+        ),
+        _ => error,
+    }
+}
+
+/// Describes the values that a field of this kind accepts.
+pub(super) fn accepted(kind: &Kind) -> String {
     fn integer(min: impl Display, max: impl Display) -> String {
         format!("an integer from {min} to {max}")
     }

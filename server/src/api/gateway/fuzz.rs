@@ -9,6 +9,7 @@ use prost::Message;
 use prost_reflect::MessageDescriptor;
 use tonic::Code;
 
+use super::validation::{Validation, Warnings};
 use super::{json, methods, requests};
 
 /// Checks that parsing is independent of how the input is chunked, and that invalid input is rejected with a message.
@@ -24,10 +25,35 @@ pub fn requests(text: &[u8]) {
             .chunks(size)
             .map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
         let chunks: Vec<_> = chunks.collect();
-        let found = requests::parse_stream(stream::iter(chunks), txn.clone(), usize::MAX);
+        let parse = |text: &[u8]| json::parse(text, txn.clone());
+        let found = requests::parse_stream(stream::iter(chunks), usize::MAX, parse);
         let found =
             found.map(|message| message.map(|it| it.encode_to_vec()).map_err(|it| it.code()));
         found.collect::<Vec<_>>().now_or_never()
     };
     assert_eq!(messages(1), messages(usize::MAX));
+    field_validation(text);
+}
+
+/// Checks that warnings fit into small headers, and that strict mode accepts exactly the requests that have none.
+fn field_validation(text: &[u8]) {
+    static KINDS: LazyLock<[MessageDescriptor; 3]> = LazyLock::new(|| {
+        let methods = methods();
+        ["/v1/queue/push-all", "/v1/schedule/set", "/v1/hold"].map(|path| methods[path].input())
+    });
+    for kind in &*KINDS {
+        let mut warnings = Warnings::default();
+        let strict = Validation::Strict.parse(text, kind.clone(), &mut warnings);
+        let lenient = Validation::Warn.parse(text, kind.clone(), &mut warnings);
+        assert_eq!(strict.is_ok(), lenient.is_ok() && warnings.0.is_empty());
+        let mut headers = http::HeaderMap::new();
+        warnings.add_to(&mut headers);
+        let values = headers.get_all(http::header::WARNING);
+        assert_eq!(values.iter().count(), warnings.0.len());
+        let lines = values
+            .iter()
+            .map(|value| "warning: \r\n".len() + value.len());
+        assert!(lines.sum::<usize>() < 3500);
+        assert!(values.iter().all(|value| value.to_str().is_ok()));
+    }
 }

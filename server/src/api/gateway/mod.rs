@@ -5,11 +5,14 @@
 
 mod error;
 mod field_error;
+mod field_scan;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod json;
 mod requests;
 mod socket;
+mod suggestion;
+mod validation;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -34,6 +37,7 @@ use crate::base::ack_timeout::AckTimeout;
 use crate::core::overload::Reservation;
 use crate::rpc::metadata::parse_timeout;
 use error::CallError;
+use validation::{Validation, Warnings};
 
 /// Legacy aliases of `/v3/`.
 const OLD_PREFIXES: [&str; 2] = ["/v3beta/", "/v3alpha/"];
@@ -107,11 +111,14 @@ impl Gateway {
             Err(refusal) => return CallError::from(refusal).into_response(false),
         };
         let is_stream = method.is_server_streaming();
-        match self.answers(method, &request.headers, body).await {
+        let mut warnings = Warnings::default();
+        let mut answer = match self.answers(method, &request, body, &mut warnings).await {
             Ok(answers) if is_stream => answers.into_lines(),
             Ok(answers) => answers.into_unary(),
             Err(refusal) => refusal.into_response(is_stream),
-        }
+        };
+        warnings.add_to(answer.headers_mut());
+        answer
     }
 
     fn method(&self, path: &str) -> Result<&MethodDescriptor, Status> {
@@ -126,18 +133,23 @@ impl Gateway {
     async fn answers(
         &self,
         method: &MethodDescriptor,
-        headers: &HeaderMap,
+        request: &http::request::Parts,
         body: RequestBody,
+        warnings: &mut Warnings,
     ) -> Result<Responses, CallError> {
-        let metadata = metadata(headers)?;
+        let metadata = metadata(&request.headers)?;
+        let validation = Validation::of(&request.uri)?;
+        // Only etcd's API has request streams, so these need no field validation.
         if method.is_client_streaming() {
+            let kind = method.input();
+            let parse = move |text: &[u8]| json::parse(text, kind.clone());
             let chunks = body.into_chunks();
             let chunks = chunks.map_err(|unread| Status::invalid_argument(unread.reason));
-            let messages = requests::parse_stream(chunks, method.input(), self.json_bytes_max);
+            let messages = requests::parse_stream(chunks, self.json_bytes_max, parse);
             return Ok(self.call(method, metadata, messages).await?);
         }
         let text = body.read(self.json_bytes_max).await?;
-        let message = json::parse(&text, method.input())?;
+        let message = validation.parse(&text, method.input(), warnings)?;
         Ok(self
             .call(method, metadata, stream::iter([Ok(message)]))
             .await?)

@@ -2,16 +2,14 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
-use prost_reflect::{DynamicMessage, MessageDescriptor};
+use prost_reflect::DynamicMessage;
 use tonic::Status;
 
-use super::json;
-
-/// Parses `chunks` as a sequence of concatenated JSON objects, each limited to `bytes_max`.
+/// Parses `chunks` as a sequence of concatenated JSON objects, each limited to `bytes_max` and converted by `parse`.
 pub(super) fn parse_stream<C>(
     chunks: C,
-    kind: MessageDescriptor,
     bytes_max: usize,
+    parse: impl Fn(&[u8]) -> Result<DynamicMessage, Status> + Clone,
 ) -> impl Stream<Item = Result<DynamicMessage, Status>>
 where
     C: Stream<Item = Result<Bytes, Status>>,
@@ -23,11 +21,11 @@ where
         bytes_max,
     };
     stream::unfold(Some(reader), move |reader| {
-        let kind = kind.clone();
+        let parse = parse.clone();
         async move {
             let mut reader = reader?;
             let message = match reader.next().await? {
-                Ok(text) => json::parse(&text, kind),
+                Ok(text) => parse(&text),
                 Err(status) => Err(status),
             };
             // Stop after an error, because the start of the next message is unknown.

@@ -12,6 +12,7 @@ use http::header::{
 use http::{HeaderMap, Request, StatusCode};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prost_reflect::MethodDescriptor;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,6 +22,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 use tonic::Status;
 
+use super::validation::{Validation, Warnings};
 use super::{Gateway, requests};
 use crate::api::http::{Answer, RequestBody, UpgradeGuard};
 use crate::base::ack_timeout::AckTimeout;
@@ -48,6 +50,7 @@ pub(super) fn open(
     let upgraded = hyper::upgrade::on(&mut request);
     let held = request.extensions_mut().remove::<UpgradeGuard>();
     let method = gateway.method(request.uri().path())?.clone();
+    let validation = Validation::of(request.uri())?;
     let headers = request.headers();
     let key = match headers.get(SEC_WEBSOCKET_VERSION) {
         Some(version) if version == "13" => headers.get(SEC_WEBSOCKET_KEY),
@@ -74,7 +77,7 @@ pub(super) fn open(
     }
     tokio::spawn(async move {
         if let Ok(connection) = upgraded.await {
-            relay(&gateway, &method, metadata, connection).await;
+            relay(&gateway, &method, validation, metadata, connection).await;
         }
         drop(held);
     });
@@ -95,6 +98,7 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
 async fn relay(
     gateway: &Gateway,
     method: &MethodDescriptor,
+    validation: Validation,
     metadata: HeaderMap,
     connection: Upgraded,
 ) {
@@ -116,7 +120,10 @@ async fn relay(
         }
     };
     let texts = ReceiverStream::new(texts).map(Ok);
-    let messages = requests::parse_stream(texts, method.input(), gateway.json_bytes_max);
+    let warnings = Arc::new(Mutex::new(Warnings::default()));
+    let (kind, found) = (method.input(), Arc::clone(&warnings));
+    let parse = move |text: &[u8]| validation.parse(text, kind.clone(), &mut found.lock());
+    let messages = requests::parse_stream(texts, gateway.json_bytes_max, parse);
     let messages = messages.take(if method.is_client_streaming() {
         usize::MAX
     } else {
@@ -129,7 +136,11 @@ async fn relay(
             Err(status) => stream::iter([Err(status)]).boxed(),
         };
         while let Some(answer) = answers.next().await {
-            let text = super::text(answer, is_stream);
+            let mut text = super::text(answer, is_stream);
+            let warnings = std::mem::take(&mut *warnings.lock());
+            if !warnings.0.is_empty() {
+                text = warnings.add_to_object(&text).into();
+            }
             let Ok(text) = Utf8Bytes::try_from(text) else {
                 return;
             };

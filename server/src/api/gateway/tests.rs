@@ -65,10 +65,13 @@ fn any_value(kind: &Kind, depth: usize, random: &mut SmallRng) -> Value {
 
 #[test]
 fn arbitrary_input_is_parsed_or_rejected() {
-    let samples: [&[u8]; 4] = [
+    let samples: [&[u8]; 7] = [
         br#"{"compare":[{"target":"CREATE","key":"Zm9v","createRevision":"0"}],"success":[{"request_put":{"key":"Zm9v"}}]}"#,
         br#"{"success":[{"request_range":{"key":"/w==","limit":5,"sort_order":1}}]} {"failure":[]}"#,
         br#"{"unknown":["}\"",{"a":null}],"success":null}"#,
+        br#"{"queue":"q","jobs":[{"payload":"a\r\n"},{"data":"QQ\n==","data":null,"delay":1}]}"#,
+        br#"{"schedule":{"queue":"q","missed":"last","overlap":"never","\u00e9\"":[]}} {}"#,
+        br#"{"service":"s","instance":{"status":"up","metadata":{"a":"1","a":"2"}}}"#,
         b"",
     ];
     for text in inputs(&samples, 3000) {
@@ -138,4 +141,143 @@ fn a_deadline_without_a_unit_is_refused() {
         refusal.message().starts_with("invalid grpc-timeout: \"5\""),
         "{refusal}"
     );
+}
+
+/// Returns the parsed request as JSON or its error, and the warnings.
+fn validated(path: &str, text: &str) -> (Result<String, String>, Vec<String>) {
+    let uri: Uri = path.parse().unwrap();
+    let (kind, mut warnings) = (methods()[uri.path()].input(), Warnings::default());
+    let parsed = Validation::of(&uri).and_then(|it| it.parse(text.as_bytes(), kind, &mut warnings));
+    let parsed = parsed.map(|it| String::from_utf8(json::write(&it).unwrap().into()).unwrap());
+    (parsed.map_err(|it| it.message().to_owned()), warnings.0)
+}
+
+#[test]
+fn field_validation_supports_every_v1_request() {
+    fn check(kind: &MessageDescriptor) {
+        for field in kind.fields() {
+            assert!(field.number() < u128::BITS, "{}", field.full_name());
+            if let Kind::Message(nested) = field.kind() {
+                check(&nested);
+            }
+        }
+    }
+    let mut random = SmallRng::seed_from_u64(12);
+    for (path, method) in methods()
+        .iter()
+        .filter(|(path, _)| path.starts_with("/v1/"))
+    {
+        assert!(!method.is_client_streaming(), "{path}");
+        check(&method.input());
+        let text = json::write(&any(&method.input(), 4, &mut random)).unwrap();
+        let parsed = Validation::Strict.parse(&text, method.input(), &mut Warnings::default());
+        assert!(parsed.is_ok(), "{path}: {parsed:?}");
+    }
+}
+
+#[test]
+fn whatever_has_no_effect_gets_a_warning() {
+    #[rustfmt::skip]
+    let cases = [
+        ("/v1/queue/push", r#"{"text":"a","delay":1}"#, r#"unknown field "delay" (did you mean "delay_ms"?)"#),
+        ("/v1/queue/push", r#"{"text":"","unique":1}"#, r#"unknown field "unique" (did you mean "key"?)"#),
+        ("/v1/queue/push", r#"{"text":"a","trace":{"a":1}}"#, r#"unknown field "trace""#),
+        ("/v1/queue/push", r#"{"text":"a","\r\né\"":1}"#, r#"unknown field "\r\n\u{e9}\"""#),
+        ("/v1/queue/push", r#"{"delay_ms":1,"delayMs":2}"#, r#"duplicate field "delayMs""#),
+        ("/v1/queue/push", r#"{"text":"a"} {"text":"b"}"#, "unexpected data after the first JSON object"),
+        ("/v1/queue/push-all", r#"{"jobs":[{},{"text":"a","Group":"g"}]}"#, r#"unknown field "jobs[1].Group" (did you mean "group"?)"#),
+        ("/v1/hold", r#"{"instance":{"metadata":{"a":"1","a":"2"}}}"#, r#"duplicate field "instance.metadata.a""#),
+        ("/v1/hold", r#"{"name":"a"}"#, r#"unknown field "name""#),
+        ("/v1/hold", r#"{"instance":{"status":"up"}}"#, r#"instance.status: invalid value "up": expected one of READY, DRAINING, FAILING"#),
+    ];
+    for (path, text, warning) in cases {
+        let (parsed, warnings) = validated(path, text);
+        assert_eq!((parsed.is_ok(), warnings), (true, vec![warning.into()]));
+        let strict = validated(&format!("{path}?fieldValidation=Strict"), text);
+        let refusal = format!("strict field validation failed: {warning}");
+        assert_eq!(strict, (Err(refusal), Vec::new()));
+        let ignored = validated(&format!("{path}?a&field_validation=ignore"), text);
+        assert_eq!(ignored, (parsed, Vec::new()));
+    }
+}
+
+#[test]
+fn a_request_with_unknown_fields_and_no_content_is_refused() {
+    let refusal = |path, text| validated(path, text).0.unwrap_err();
+    assert_eq!(
+        refusal("/v1/queue/push", r#"{"payload":"a","text":null}"#),
+        r#"unknown field "payload" (did you mean "text"?): a request with unknown fields must set "text" or "data""#
+    );
+    #[rustfmt::skip]
+    let cases = [
+        ("/v1/queue/push-all", r#"{"jobs":[{"text":"a"},{"body":"b"}]}"#, r#"must set "jobs[1].text""#),
+        ("/v1/queue/push-all", r#"{"items":[{"text":"a"}]}"#, r#"must set "jobs""#),
+        ("/v1/schedule/set", r#"{"schedule":{"payload":"a"}}"#, r#"must set "schedule.text""#),
+        ("/v1/once/complete", r#"{"result":"a"}"#, r#"must set "text""#),
+        ("/v1/queue/purge", r#"{"state":"DEAD","states":[]}"#, r#"must set "states""#),
+    ];
+    for (path, text, rule) in cases {
+        assert!(refusal(path, text).contains(rule), "{text}");
+    }
+    assert!(validated("/v1/queue/push", r#"{"queue":"q"}"#).0.is_ok());
+}
+
+#[test]
+fn an_unknown_job_state_is_refused_in_every_mode() {
+    let text = r#"{"states":["failed"]}"#;
+    let (parsed, _) = validated("/v1/queue/purge?fieldValidation=Ignore", text);
+    let refusal = parsed.unwrap_err();
+    assert!(refusal.starts_with(r#"states[0]: invalid value "failed""#));
+}
+
+#[test]
+fn ordinary_variations_of_a_request_are_accepted() {
+    #[rustfmt::skip]
+    let cases = [
+        ("/v1/queue/push", "\u{feff}{\"text\":\"a\"}\r\n", r#"{"text":"a"}"#),
+        ("/v1/queue/push", r#"{"text":"a","text":"b"}"#, r#"{"text":"b"}"#),
+        ("/v1/queue/push", r#"{"data":"+/+/\r\nQQ==\n"}"#, r#"{"data":"+/+/QQ=="}"#),
+        ("/v1/queue/push-all", r#"{"jobs":[{"data":"-_-_\nQQ"}]}"#, r#"{"jobs":[{"data":"+/+/QQ=="}]}"#),
+        ("/v1/queue/purge", r#"{"states":["dead"]}"#, r#"{"states":["DEAD"]}"#),
+        ("/v3/kv/put", r#"{"key":"QQ==\n"}"#, r#"{"key":"QQ=="}"#),
+    ];
+    for (path, text, expected) in cases {
+        assert_eq!(validated(path, text).0.as_deref(), Ok(expected));
+    }
+}
+
+#[test]
+fn a_syntax_error_with_a_common_cause_names_the_remedy() {
+    let (parsed, _) = validated("/v1/queue/push", "{\"data\":\"QUFB\nQQ==\"}");
+    assert!(parsed.unwrap_err().contains("base64 -w0"));
+    let kind = methods()["/v1/queue/push"].input();
+    let refusal = json::parse(b"\xff\xfe{\0}\0", kind).unwrap_err();
+    assert!(refusal.message().contains("UTF-16"));
+}
+
+#[test]
+fn etcd_requests_are_not_validated() {
+    let validated = validated(
+        "/v3/kv/put?fieldValidation=Strict",
+        r#"{"lease":1,"ttl":5}"#,
+    );
+    assert_eq!(validated, (Ok(r#"{"lease":"1"}"#.into()), Vec::new()));
+}
+
+#[test]
+fn warnings_are_bounded_however_many_fields_are_unknown() {
+    for name in ["", "\\\\", "é", "x"] {
+        let fields = (0..1000).map(|n| format!("\"{}{n}\":0", name.repeat(100)));
+        let text = format!("{{{}}}", fields.collect::<Vec<_>>().join(","));
+        fuzz::requests(text.as_bytes());
+    }
+    let jobs = [r#"{"text":"a","trace":1}"#; 1000].join(",");
+    let text = format!(r#"{{"jobs":[{jobs}],"color":1}}"#);
+    let (_, warnings) = validated("/v1/queue/push-all", &text);
+    let expected = [
+        r#"unknown field "jobs[0].trace""#,
+        r#"unknown field "color""#,
+        "and 999 more",
+    ];
+    assert_eq!(warnings, expected);
 }
