@@ -7,13 +7,14 @@ use baton_proto::RPCS;
 use baton_proto::etcdserverpb::auth_client::AuthClient;
 use baton_proto::etcdserverpb::request_op::Request as Operation;
 use baton_proto::etcdserverpb::{self as pb, RequestOp};
-use baton_proto::{v1, v3electionpb, v3lockpb};
+use baton_proto::{DESCRIPTORS, v1, v3electionpb, v3lockpb};
 use baton_test_cluster::watcher::create_request;
 use batond::auth::{Jwt, JwtOptions};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message;
+use prost_reflect::{DescriptorPool, DynamicMessage};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -100,6 +101,20 @@ fn row<Q: Message + Send + Sync + 'static>(
 /// Returns a row whose request has no field set, which is the same on the wire for every message type.
 fn empty(path: &'static str, needs: Needs) -> Row {
     row(path, needs, |_| ())
+}
+
+/// Returns a row of `baton.v1` whose request is given in JSON.
+fn json(path: &'static str, needs: Needs, request: &str) -> Row {
+    let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
+    let service = pool
+        .get_service_by_name("baton.v1.Baton")
+        .expect("a service");
+    let method = service
+        .methods()
+        .find(|it| path.rsplit('/').next() == Some(it.name()));
+    let mut text = serde_json::Deserializer::from_str(request);
+    let request = DynamicMessage::deserialize(method.expect(path).input(), &mut text).expect(path);
+    row(path, needs, move |_| request.clone())
 }
 
 /// A denied watch is reported in a response, not as a gRPC status.
@@ -353,7 +368,7 @@ fn rows() -> Vec<Row> {
         row("/baton.v1.Baton/WatchGroup", Read, group),
         row("/baton.v1.Baton/WatchServiceChanges", Read, service),
         row("/baton.v1.Baton/WatchGroupChanges", Read, group),
-        // The keys of semaphores, counters, latches and queues are outside `k/`.
+        // The keys of semaphores, counters, latches, queues, rate limiters and tasks are outside `k/`.
         row("/baton.v1.Baton/SetLimit", Root, |_| v1::SetLimitRequest {
             semaphore: "s".to_owned(),
             limit: 1,
@@ -436,12 +451,14 @@ fn rows() -> Vec<Row> {
             v1::ReviveJobsRequest {
                 queue: "q".to_owned(),
                 ids: vec!["01000/a".to_owned()],
+                all: false,
             }
         }),
         row("/baton.v1.Baton/DiscardJobs", Root, |_| {
             v1::DiscardJobsRequest {
                 queue: "q".to_owned(),
                 ids: vec!["01000/a".to_owned()],
+                all: false,
             }
         }),
         row("/baton.v1.Baton/QueueStats", Root, |_| {
@@ -449,6 +466,63 @@ fn rows() -> Vec<Row> {
                 queue: "q".to_owned(),
             }
         }),
+        json(
+            "/baton.v1.Baton/CancelJobs",
+            Root,
+            r#"{"queue": "q", "ids": ["01000/a"]}"#,
+        ),
+        json(
+            "/baton.v1.Baton/DeleteSchedule",
+            Root,
+            r#"{"queue": "q", "name": "a"}"#,
+        ),
+        json(
+            "/baton.v1.Baton/ExtendJob",
+            Root,
+            r#"{"queue": "q", "id": "01000/a", "fencing_token": 1}"#,
+        ),
+        json(
+            "/baton.v1.Baton/GetJob",
+            Root,
+            r#"{"queue": "q", "id": "01000/a"}"#,
+        ),
+        json("/baton.v1.Baton/GetQueue", Root, r#"{"queue": "q"}"#),
+        json("/baton.v1.Baton/ListJobs", Root, r#"{"queue": "q"}"#),
+        json("/baton.v1.Baton/NextJobs", Root, r#"{"queue": "q"}"#),
+        json("/baton.v1.Baton/PauseQueue", Root, r#"{"queue": "q"}"#),
+        json("/baton.v1.Baton/PurgeQueue", Root, r#"{"queue": "q"}"#),
+        json("/baton.v1.Baton/ResumeQueue", Root, r#"{"queue": "q"}"#),
+        json(
+            "/baton.v1.Baton/RunJobsNow",
+            Root,
+            r#"{"queue": "q", "ids": ["01000/a"]}"#,
+        ),
+        json(
+            "/baton.v1.Baton/SetQueuePolicy",
+            Root,
+            r#"{"queue": "q", "policy": {"attempts": 3}}"#,
+        ),
+        json(
+            "/baton.v1.Baton/SetSchedule",
+            Root,
+            r#"{"schedule": {"queue": "q", "name": "a", "cron": "@yearly"}}"#,
+        ),
+        json(
+            "/baton.v1.Baton/AcquireRate",
+            Root,
+            r#"{"limiter": "q", "limit": 1000}"#,
+        ),
+        json(
+            "/baton.v1.Baton/CompleteOnce",
+            Root,
+            r#"{"once": "q", "fencing_token": 1}"#,
+        ),
+        json("/baton.v1.Baton/GetOnce", Root, r#"{"once": "q"}"#),
+        json("/baton.v1.Baton/ForgetOnce", Root, r#"{"once": "q"}"#),
+        json("/baton.v1.Baton/Hold", Root, r#"{"once": "q"}"#),
+        // These omit whatever the caller may not read.
+        empty("/baton.v1.Baton/ListQueues", Identity),
+        empty("/baton.v1.Baton/ListSchedules", Identity),
         row("/baton.v1.Baton/ExtendJobs", Write, |session| {
             v1::ExtendJobsRequest { session }
         }),
