@@ -1,9 +1,11 @@
 //! Double barriers: the reads, watches and cleanup around the state machine in [`baton_recipes_core::double_barrier`].
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use baton_client::mvccpb::KeyValue;
 use baton_client::pb::TxnRequest;
 use baton_client::{Get, Txn, Watch, WatchError, Watcher};
 use baton_recipes_core::double_barrier::{EnterStep, Layout, LeaveStep, State, Until};
@@ -105,9 +107,10 @@ impl Members {
         let Self::Named(names) = self else {
             return Ok(());
         };
-        for (index, name) in names.iter().enumerate() {
+        let mut seen = BTreeSet::new();
+        for name in names {
             check_segment("member name", name)?;
-            if names[..index].contains(name) {
+            if !seen.insert(name) {
                 return Err(Error::Invalid(format!(
                     "duplicate member name {name:?}: member names must be unique"
                 )));
@@ -221,7 +224,10 @@ impl DoubleBarrier {
         let mut key = MemberKey::new(inner.clone()).await?;
         let mut backoff = Backoff::new();
         loop {
-            let (state, seen) = inner.state().await?;
+            let (mut state, mut seen) = inner.read(true).await?;
+            if state.needs_all_members(size) {
+                (state, seen) = inner.read_all().await?;
+            }
             let own = state.own(&inner.me, session.id.lease());
             let registered = key.written.is_some();
             // A resumed session may be registered already.
@@ -281,7 +287,7 @@ impl DoubleBarrier {
         }
         let inner = &self.inner;
         // Waiters do not watch every arrival, so refresh the state. After a second, fall back to the last one read.
-        let _ = tokio::time::timeout(Duration::from_secs(1), inner.state()).await;
+        let _ = tokio::time::timeout(Duration::from_secs(1), inner.read_all()).await;
         let mut here: Vec<String> = {
             let last = inner.last.lock();
             last.members
@@ -295,6 +301,7 @@ impl DoubleBarrier {
         let absent = match &inner.members {
             Members::Count(_) => Vec::new(),
             Members::Named(names) => {
+                let here: BTreeSet<_> = here.iter().collect();
                 let absent = names.iter().filter(|name| !here.contains(name));
                 absent.cloned().collect()
             }
@@ -356,7 +363,7 @@ impl Inside {
         let generation_revision = self.key.entered.unwrap_or_default();
         let mut backoff = Backoff::new();
         loop {
-            let (state, seen) = inner.state().await?;
+            let (state, seen) = inner.read(false).await?;
             let request = match state.leave_step(me, session.id.lease(), generation_revision) {
                 LeaveStep::Done => {
                     self.key.written = None;
@@ -454,19 +461,36 @@ impl Inner {
         self.session.shared()
     }
 
-    /// Reads the state, and returns it with the revision of the read.
-    async fn state(&self) -> Result<(State, i64), Error> {
+    /// Reads the [part of the state](Layout::read) that concerns this member, and returns it with the revision of the read.
+    async fn read(&self, roster: bool) -> Result<(State, i64), Error> {
+        let client = self.session.client();
+        let read = || {
+            let request = self.layout.read(&self.me, roster);
+            client.txn(Txn { request })
+        };
+        let response = self.session().retry("read barrier state", read).await?;
+        let state = self.remember(State::parse_read(&self.layout, &response))?;
+        Ok((state, revision(response.header.as_ref())))
+    }
+
+    /// Like [`read`](Self::read), for the whole state.
+    async fn read_all(&self) -> Result<(State, i64), Error> {
         let client = self.session.client();
         let all = || client.get(Get::prefix(self.layout.prefix()));
         let response = self.session().retry("read barrier state", all).await?;
-        let state = State::parse(&self.layout, &response.kvs).map_err(|pair| {
+        let state = self.remember(State::parse(&self.layout, &response.kvs))?;
+        Ok((state, revision(response.header.as_ref())))
+    }
+
+    fn remember(&self, parsed: Result<State, &KeyValue>) -> Result<State, Error> {
+        let state = parsed.map_err(|pair| {
             let key = String::from_utf8_lossy(&pair.key);
             baton_client::Error::Malformed(format!(
                 "{key} is not a valid double barrier key: delete it"
             ))
         })?;
         *self.last.lock() = state.clone();
-        Ok((state, revision(response.header.as_ref())))
+        Ok(state)
     }
 
     /// Sends a transaction once. Its outcome does not matter, because the caller always reads the state again.

@@ -14,8 +14,9 @@
 use std::collections::BTreeSet;
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use baton_proto::etcdserverpb::request_op::Request;
-use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
+use baton_proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest, TxnResponse};
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
@@ -28,6 +29,9 @@ const GENERATION: &str = "generation";
 const READY: &str = "ready";
 const MEMBER: &str = "member/";
 const LEFT: &str = "left/";
+
+/// Number of oldest members in a [`Layout::read`].
+const OLDEST_READ: i64 = 16;
 
 /// The keys and transactions of one double barrier. `written` is the mod revision of the member's own key.
 #[derive(Clone, Debug)]
@@ -65,6 +69,33 @@ impl Layout {
     /// Returns the key of a member.
     pub fn member(&self, id: &str) -> Bytes {
         self.key(MEMBER, id)
+    }
+
+    /// Transaction that reads a fixed number of keys, however many members there are: the oldest members, the newest one and the
+    /// keys of the member `id`. They decide every step but [`EnterStep::MarkReady`]. Only entering needs the `roster`.
+    pub fn read(&self, id: &str, roster: bool) -> TxnRequest {
+        let members = |order: SortOrder, limit| {
+            txn::range(RangeRequest {
+                sort_target: SortTarget::Create.into(),
+                sort_order: order.into(),
+                limit,
+                ..txn::prefix(&self.member(""))
+            })
+        };
+        let ready = RangeRequest {
+            key: self.ready(),
+            keys_only: !roster,
+            ..RangeRequest::default()
+        };
+        let reads = vec![
+            members(SortOrder::Ascend, OLDEST_READ),
+            members(SortOrder::Descend, 1),
+            txn::get(&self.member(id)),
+            txn::get(&self.key(LEFT, id)),
+            txn::get(&self.generation()),
+            txn::range(ready),
+        ];
+        txn::when(Vec::new(), reads)
     }
 
     /// Transaction for [`EnterStep::Register`].
@@ -201,6 +232,8 @@ pub struct State {
     pub ready: Option<Vec<String>>,
     /// Members of the roster that have left.
     left: BTreeSet<String>,
+    /// Number of present members that a [`Layout::read`] left out of `members`.
+    unread: usize,
 }
 
 impl State {
@@ -209,6 +242,13 @@ impl State {
     /// # Errors
     /// The first pair that does not belong to a double barrier.
     pub fn parse<'a>(layout: &Layout, pairs: &'a [KeyValue]) -> Result<Self, &'a KeyValue> {
+        Self::of_pairs(layout, pairs.iter())
+    }
+
+    fn of_pairs<'a>(
+        layout: &Layout,
+        pairs: impl Iterator<Item = &'a KeyValue>,
+    ) -> Result<Self, &'a KeyValue> {
         let mut state = Self::default();
         for pair in pairs {
             let (Ok(key), Ok(value)) = (
@@ -243,7 +283,24 @@ impl State {
         }
         // Each member registers in its own transaction, so create revisions are distinct.
         state.members.sort_by_key(|member| member.create_revision);
+        state.members.dedup();
         Ok(state)
+    }
+
+    /// Parses the response to [`Layout::read`].
+    ///
+    /// # Errors
+    /// The first pair that does not belong to a double barrier.
+    pub fn parse_read<'a>(layout: &Layout, read: &'a TxnResponse) -> Result<Self, &'a KeyValue> {
+        let pairs = (0..read.responses.len()).flat_map(|index| txn::response::pairs(read, index));
+        let mut state = Self::of_pairs(layout, pairs)?;
+        state.unread = (txn::response::count(read, 0) as usize).saturating_sub(state.members.len());
+        Ok(state)
+    }
+
+    /// Whether `size` members may have arrived, so that a member must read all of them to write the roster.
+    pub fn needs_all_members(&self, size: usize) -> bool {
+        self.ready.is_none() && self.unread > 0 && self.members.len() + self.unread >= size
     }
 
     /// Returns the member `id` if its key is attached to `lease`.

@@ -83,6 +83,23 @@ on_both! {
         assert_eq!(server.count(ROOT).await, 1, "the count of generations");
     }
 
+    async fn a_barrier_with_more_members_than_one_read_returns_is_passed_by_all(server: Server) {
+        const SIZE: usize = 24;
+        let session = server.session().await;
+        let members = (0..SIZE).map(|me| {
+            let barrier = session.double_barrier("stage", SIZE, me.to_string()).unwrap();
+            tokio::spawn(async move {
+                let inside = barrier.enter().await.unwrap();
+                assert_eq!(inside.members().len(), SIZE);
+                inside.leave().await
+            })
+        });
+        for member in members.collect::<Vec<_>>() {
+            member.await.unwrap().unwrap();
+        }
+        assert_eq!(server.count(ROOT).await, 1, "the count of generations");
+    }
+
     async fn reused_sessions_never_enter_a_stale_generation(server: Server) {
         let mut members = Vec::new();
         for (me, session) in NAMES.into_iter().zip(three_sessions(&server).await) {
