@@ -239,10 +239,6 @@ impl Compactor {
                 took_ms = started.elapsed().as_millis() as u64,
                 "finished scheduled compaction"
             );
-            if rewritten.is_none() {
-                // Retry: whatever prevented the rewrite, such as a full quota, may be gone now.
-                rewrite_store(revision).await;
-            }
             self.removed.send_replace(revision);
         }
     }

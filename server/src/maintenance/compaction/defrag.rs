@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::rewrite;
 use crate::core::Core;
 use crate::storage::compactor::Compactor;
 
@@ -26,13 +27,25 @@ pub async fn run(core: &Core, compactor: &Compactor) {
     // Old files remain while a backup reads them, so another attempt would only add new files.
     let mut left_last_time = 0;
     while removed.changed().await.is_ok() {
-        tokio::time::sleep(STAGGER * members_before(core)).await;
-        let in_use = core.state().read().size_bytes();
-        let before = core.disk_bytes();
-        left_last_time = left_last_time.min(before);
-        if before > MERGED_BYTES_MAX || !is_mostly_unused(before, in_use.max(left_last_time)) {
+        let revision = *removed.borrow_and_update();
+        if rewrite::after_removal(core, compactor, revision).await {
             continue;
         }
+        let mut worth_merging = || {
+            let in_use = core.state().read().size_bytes();
+            let before = core.disk_bytes();
+            left_last_time = left_last_time.min(before);
+            let is_worth =
+                before <= MERGED_BYTES_MAX && is_mostly_unused(before, in_use.max(left_last_time));
+            is_worth.then_some((before, in_use))
+        };
+        if worth_merging().is_none() {
+            continue;
+        }
+        tokio::time::sleep(STAGGER * members_before(core)).await;
+        let Some((before, in_use)) = worth_merging() else {
+            continue;
+        };
         if let Err(error) = core.reclaim().await {
             tracing::warn!(%error, "automatic defragmentation failed; it will be retried after a later compaction");
             tokio::time::sleep(RETRY_DELAY).await;

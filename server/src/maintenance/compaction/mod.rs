@@ -6,7 +6,7 @@
 //! | Apply | The state machine | Refuses reads below the compact revision from now on. Nothing is removed yet |
 //! | Rewrite | [`rewrite`] | If few rows survive, copies them into a new state store |
 //! | Remove | [`Compactor`] | Trims the index in small batches, and deletes the rows unless the store was rewritten |
-//! | Defragment | [`defrag`] | Merges the store's files if most of their space is still unused |
+//! | Defragment | [`defrag`] | Rewrites the store or merges its files if most of their space is still unused |
 //!
 //! Only the first two steps are replicated. Each member runs the others at its own pace.
 
@@ -33,7 +33,7 @@ pub(super) async fn run(
             core.compacted(),
             || core.apply_backpressure(),
             |rows, rewritten| rewrite::remove(core, rows, rewritten),
-            |revision| rewrite::rewrite_store(core, compactor, admission, revision),
+            |revision| rewrite::before_removal(core, compactor, admission, revision),
         ),
         defrag::run(core, compactor),
         auto::run(settings.auto, core.clone()),

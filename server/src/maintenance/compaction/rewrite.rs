@@ -24,30 +24,50 @@ const STAGGER_BYTES: u64 = 64 << 20;
 /// Number of keys visited per acquisition of the state's lock.
 const KEY_BATCH: usize = 1000;
 
-/// Rewrites the state store with only the rows that survive a compaction at `revision`, if they are few. Must run before the
-/// compaction removes anything from the state. Returns the generation of the state whose store needs no row deletions any more.
-pub async fn rewrite_store(
+/// Rewrites the state store before a compaction at `revision` removes anything from the state, which saves deleting its rows.
+/// Returns the generation of the state whose store needs no row deletions any more.
+///
+/// The quota counts the size of the state, which cannot shrink until the rewrite is done. So the quota must have room for the
+/// writes in the meantime, which are assumed to be no larger than the copy.
+pub async fn before_removal(
     core: &Core,
     compactor: &Compactor,
     admission: &Admission,
     revision: i64,
 ) -> Option<u64> {
-    // The quota counts the size of the state, which cannot shrink until the rewrite is done.
-    if admission.is_nearly_full() {
-        return None;
-    }
+    let has_room = |live_bytes: u64| {
+        let used = core.state().read().size_bytes();
+        let quota = core.identity().quota_bytes;
+        !admission.is_nearly_full() && quota.is_none_or(|quota| used + live_bytes < quota)
+    };
+    rewrite(core, compactor, revision, has_room).await
+}
+
+/// Rewrites the state store after the removal, concurrently with later compactions. Returns whether it did.
+pub async fn after_removal(core: &Core, compactor: &Compactor, revision: i64) -> bool {
+    rewrite(core, compactor, revision, |_| true).await.is_some()
+}
+
+/// Rewrites the state store with only the rows that survive a compaction at `revision`, if they are few and `may_copy` accepts
+/// their size.
+async fn rewrite(
+    core: &Core,
+    compactor: &Compactor,
+    revision: i64,
+    may_copy: impl Fn(u64) -> bool,
+) -> Option<u64> {
     let _one = core.rewriting()?;
     let generation = core.history().ring().generation();
     let before = core.disk_bytes();
     let live_bytes = estimate_live_bytes(core, revision);
-    if !is_mostly_unused(before, live_bytes) {
+    if !is_mostly_unused(before, live_bytes) || !may_copy(live_bytes) {
         return None;
     }
     for _ in 0..members_before(core) * (1 + (live_bytes / STAGGER_BYTES) as u32) {
         if compactor.rest(STAGGER).await {
             break;
         }
-        if admission.is_nearly_full() {
+        if !may_copy(live_bytes) {
             return None;
         }
     }
@@ -58,7 +78,7 @@ pub async fn rewrite_store(
             Some(generation)
         }
         Err(error) => {
-            tracing::warn!(%error, "cannot rewrite the state store for compaction; falling back to deleting rows individually");
+            tracing::warn!(%error, "cannot rewrite the state store for compaction; its rows are deleted individually");
             None
         }
     }
