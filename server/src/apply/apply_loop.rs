@@ -35,12 +35,13 @@ use super::lock_traffic::LockTraffic;
 use super::pending_proposals::{Outcome, PendingProposals};
 use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::base::core_thread;
-use crate::storage::flusher::{AllRows, Flusher};
+use crate::storage::flusher::Flusher;
 use crate::storage::salvage;
 use crate::storage::state_digest::StateDigests;
 use crate::storage::state_hash::{self, StateHashes};
 use crate::storage::{
-    APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, Snapshot, StateStore, meta_value,
+    APPLIED_KEY, AllRows, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, Snapshot, StateStore,
+    read_position,
 };
 use crate::watch::{History, WatchHub};
 
@@ -166,7 +167,7 @@ impl ApplyTimes {
         let (op, by_success) = match command.op {
             Some(Op::Put(_)) => ("Put", &self.puts),
             Some(Op::DeleteRange(_)) => ("DeleteRange", &self.deletes),
-            Some(Op::Txn(_)) => ("Txn", &self.txns),
+            Some(Op::Txn(_) | Op::QueueStep(_)) => ("Txn", &self.txns),
             Some(Op::Compact(_)) => ("Compaction", &self.compactions),
             Some(Op::LeaseGrant(_)) => ("LeaseGrant", &self.grants),
             Some(Op::LeaseRevoke(_)) => ("LeaseRevoke", &self.revocations),
@@ -416,23 +417,21 @@ impl ApplyLoop {
         }
     }
 
-    /// Loads a snapshot into a staged state and store, leaving the live state untouched. All work that grows with the snapshot's
+    /// Loads the state of a staged snapshot, leaving the live state untouched. All work that grows with the snapshot's
     /// size belongs here, because Raft neither votes nor accepts entries during [`install`](Self::install).
     ///
     /// # Errors
-    /// The rows do not form a valid state, or cannot be stored.
-    pub async fn prepare(&self, last: log::LogId, rows: AllRows) -> io::Result<Prepared> {
-        self.save_if_contradicted(last, &rows).await?;
-        let (store, values) = (Arc::clone(&self.store), self.values);
+    /// The rows do not form a valid state, or cannot be read.
+    pub async fn prepare(&self, last: log::LogId, content: Replacement) -> io::Result<Prepared> {
+        self.save_if_contradicted(last, content.snapshot()).await?;
+        let values = self.values;
         let prepare = move || -> io::Result<_> {
-            let (state, membership, hash) = load(&rows, last, values)?;
-            let content = store.prepare(&mut rows.iter().cloned().map(Ok))?;
+            let (state, membership, hash) = load(&*content.snapshot(), last, values)?;
             Ok(Parts {
                 state,
                 membership,
                 hash,
                 content,
-                rows,
             })
         };
         Ok(Prepared {
@@ -443,15 +442,20 @@ impl ApplyLoop {
 
     /// A state that was never compared with the other members may have diverged under an earlier release, and hold the only copy
     /// of an acknowledged write. A member that falls behind during its upgrade must not lose that to a snapshot.
-    async fn save_if_contradicted(&self, last: log::LogId, rows: &AllRows) -> io::Result<()> {
+    async fn save_if_contradicted(
+        &self,
+        last: log::LogId,
+        incoming: Arc<dyn Snapshot>,
+    ) -> io::Result<()> {
         let is_uncompared = self.applied.borrow().is_some() && !self.hashes.is_comparable();
         let Some(dir) = self.salvage_dir.clone().filter(|_| is_uncompared) else {
             return Ok(());
         };
         let own =
             core_thread::pausable(state_view(&self.state, &self.history, &self.flusher)).await?;
-        let (member, rows) = (self.member_id, Arc::clone(rows));
-        let save = move || salvage::save_if_contradicted(&dir, member, own, (last.index, &rows));
+        let member = self.member_id;
+        let save =
+            move || salvage::save_if_contradicted(&dir, member, own, (last.index, &*incoming));
         self.flusher.run(save).await?
     }
 
@@ -472,7 +476,6 @@ impl ApplyLoop {
             membership,
             hash,
             content,
-            rows,
         } = parts.ok_or_else(|| out_of_order("a snapshot was given twice".to_owned()))?;
         reach(Point::InstallBeforeReplace).await;
         self.flusher.replace(content).await?;
@@ -510,7 +513,7 @@ impl ApplyLoop {
         self.waiters.snapshot_installed(last.term);
         self.applied.send_replace(Some(last));
         self.waiters.term_applied(last.term);
-        self.flusher.discard((replaced, rows));
+        self.flusher.discard(replaced);
         Ok(())
     }
 }
@@ -552,7 +555,6 @@ struct Parts {
     hash: Option<log::StoredStateHash>,
     /// The rows, staged in the state store.
     content: Replacement,
-    rows: AllRows,
 }
 
 impl Drop for Prepared {
@@ -565,19 +567,20 @@ impl Drop for Prepared {
 
 /// Builds the state, the membership and the state hash (if present) from the rows of a snapshot.
 fn load(
-    rows: &AllRows,
+    view: &dyn Snapshot,
     last: log::LogId,
     values: ValueCacheLimits,
 ) -> io::Result<(State, log::StoredMembership, Option<log::StoredStateHash>)> {
-    let invalid = |e: String| io::Error::new(io::ErrorKind::InvalidData, e);
-    let state = Loading::keeping(values).load(&mut rows.iter().cloned());
-    let state = state.map_err(|e| invalid(e.to_string()))?;
-    let membership = meta_value(rows, MEMBERSHIP_KEY)
-        .map(log::StoredMembership::decode)
-        .transpose()
-        .map_err(|e| invalid(e.to_string()))?
-        .unwrap_or_default();
-    let hash = meta_value(rows, STATE_HASH_KEY).filter(|_| !planted(Mutant::TornSnapshot));
+    let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+    let mut loading = Loading::keeping(values);
+    for row in AllRows::of(view) {
+        let (table, key, value) = row?;
+        loading.add(table, key, value).map_err(invalid)?;
+    }
+    let state = loading.finish().map_err(invalid)?;
+    let (_, membership) = read_position(|key| view.get(Table::Meta, key))?;
+    let hash = view.get(Table::Meta, STATE_HASH_KEY)?;
+    let hash = hash.filter(|_| !planted(Mutant::TornSnapshot));
     let hash = state_hash::decode(hash, last)?;
     Ok((state, membership, hash))
 }
@@ -627,8 +630,8 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::storage::MemStore;
     use crate::storage::flusher::{Hooks, Work};
+    use crate::storage::{MemStore, Row, one_page};
     use crate::watch::Ring;
     use crate::watch::ring::RingLimits;
 
@@ -645,6 +648,17 @@ mod tests {
             value: "v".into(),
             ..PutRequest::default()
         }))
+    }
+
+    async fn prepare(
+        apply_loop: &ApplyLoop,
+        last: log::LogId,
+        rows: Vec<Row>,
+    ) -> io::Result<Prepared> {
+        let staged = Arc::clone(&apply_loop.store)
+            .receive(one_page(rows))
+            .await?;
+        apply_loop.prepare(last, staged).await
     }
 
     /// Returns an apply loop over `state`, and the flusher's work queue.
@@ -710,7 +724,7 @@ mod tests {
         let [old, applied] = [4, 5].map(|index| log::LogId { term: 1, index });
         apply_loop.applied.send_replace(Some(applied));
         let installed = async {
-            let prepared = apply_loop.prepare(old, Arc::default()).await?;
+            let prepared = prepare(&apply_loop, old, Vec::new()).await?;
             apply_loop.install(old, prepared).await
         };
         let refused = tokio::select! {
@@ -773,8 +787,8 @@ mod tests {
     async fn the_rows_of_a_snapshot_are_read_by_the_flusher() {
         let (apply_loop, work) = apply_loop_over(State::new());
         let malformed = (Table::Rev, Bytes::new(), Bytes::new());
-        let rows = Arc::new(vec![malformed]);
-        let mut prepared = pin!(apply_loop.prepare(log::LogId::default(), rows));
+        let rows = vec![malformed];
+        let mut prepared = pin!(prepare(&apply_loop, log::LogId::default(), rows));
         let first_poll = prepared.as_mut().now_or_never();
         assert!(
             first_poll.is_none(),
@@ -790,7 +804,7 @@ mod tests {
     async fn a_snapshots_auth_effects_precede_its_watch_notifications() {
         let rows = State::new().apply(1, &put(0), None).rows.into_iter();
         let rows = rows.filter_map(|row| Some((row.table, row.key, row.value?)));
-        let rows = Arc::new(rows.collect::<Vec<_>>());
+        let rows = rows.collect();
         let (apply_loop, work) = apply_loop_over(State::new());
         let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
         let hub = Arc::clone(&apply_loop.hub);
@@ -799,7 +813,7 @@ mod tests {
         apply_loop.effects = Box::new(move |_| sender.send(published.published()).unwrap());
         let last = log::LogId::default();
         let installed = async {
-            let prepared = apply_loop.prepare(last, rows).await?;
+            let prepared = prepare(&apply_loop, last, rows).await?;
             apply_loop.install(last, prepared).await
         };
         tokio::select! {
@@ -827,7 +841,7 @@ mod tests {
         let mut work = pin!(work.run());
         let last = log::LogId::default();
         let installed = async {
-            let prepared = apply_loop.prepare(last, Arc::default()).await?;
+            let prepared = prepare(&apply_loop, last, Vec::new()).await?;
             apply_loop.install(last, prepared).await
         };
         let installed = tokio::select! {

@@ -24,7 +24,7 @@ pub fn share(divisor: u64, preferred: u64) -> u64 {
 pub fn scaled(bytes: u64) -> u64 {
     const AMPLE_MIB: u64 = 1024;
     match limit_bytes().map(|limit| limit >> 20) {
-        Some(mib) if mib < AMPLE_MIB => bytes / AMPLE_MIB * mib.max(64),
+        Some(mib) if mib < AMPLE_MIB => bytes * mib.max(64) / AMPLE_MIB,
         _ => bytes,
     }
 }

@@ -3,8 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::Core;
 use crate::storage::LiveRows;
 
@@ -37,11 +35,7 @@ impl Core {
         if self.free_disk_bytes().unwrap_or(u64::MAX) >= needed {
             return Arc::clone(&self.shared.store).reclaim().await;
         }
-        let all = LiveRows {
-            keys: Vec::new(),
-            behind: Bytes::new(),
-        };
-        self.retain_rows(all, generation).await
+        self.retain_rows(LiveRows::all(), generation).await
     }
 
     /// Acquires the exclusive right to rewrite the state store. Returns `None` if a rewrite is in progress.

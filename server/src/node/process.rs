@@ -61,7 +61,10 @@ pub fn main(built: &str) -> ExitCode {
     match config::load(&args, &env) {
         Ok(Action::Print(text)) => print(&text),
         Ok(Action::Version(text)) => print(&(text + built)),
-        Ok(Action::Serve(config)) => serve(&config),
+        Ok(Action::Serve(mut config)) => {
+            fit_to_memory(&mut config);
+            serve(&config)
+        }
         Err(ConfigError {
             message,
             is_usage: true,
@@ -117,6 +120,14 @@ fn inspect(args: &[String]) -> ExitCode {
     printed
 }
 
+/// Sets the memory limit, and keeps the default value cache within a sixteenth of it.
+fn fit_to_memory(config: &mut Config) {
+    memory::init(config.memory_limit_bytes);
+    if !config.is_value_cache_given {
+        config.values.long_bytes = memory::share(16, config.values.long_bytes);
+    }
+}
+
 /// Runs a member until it is told to stop.
 fn serve(config: &Config) -> ExitCode {
     let logging = match logging::start(&config.log) {
@@ -131,7 +142,6 @@ fn serve(config: &Config) -> ExitCode {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    memory::init(config.memory_limit_bytes);
     log_config(config);
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -286,7 +296,6 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
             services.authenticator(),
             Arc::clone(node.auth()),
             Arc::clone(&v2_watchers),
-            config.quota_backend_bytes,
         );
         http.add(v2::PREFIX, v2.into_handler());
     }

@@ -34,7 +34,7 @@ pub(super) async fn recover(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
-    store: &dyn StateStore,
+    store: &Arc<dyn StateStore>,
     loaded: Option<io::Result<State>>,
 ) -> io::Result<Recovered> {
     let me = options.identity.member_id;
@@ -62,7 +62,7 @@ async fn open(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
-    store: &dyn StateStore,
+    store: &Arc<dyn StateStore>,
     mut loaded: Option<io::Result<State>>,
 ) -> io::Result<Recovered> {
     let read = |key: &[u8]| store.get(Table::Meta, key);
@@ -75,7 +75,7 @@ async fn open(
     }
     let state = match loaded {
         Some(loaded) => loaded?,
-        None => load(store, options.values).await?,
+        None => load(&**store, options.values).await?,
     };
     if let Some(applied) = applied {
         discard_conflicting_tail(log, applied).await?;
@@ -93,7 +93,7 @@ async fn resynchronize(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
-    store: &dyn StateStore,
+    store: &Arc<dyn StateStore>,
     diverged: Recovered,
 ) -> io::Result<()> {
     tracing::warn!(
@@ -105,11 +105,11 @@ async fn resynchronize(
     let save = |dir| Salvage::save(dir, index, store.snapshot(), size);
     let salvage = options.salvage_dir.as_deref().map(save).transpose()?;
     // The new state must include the entry that raised the alarm, or replaying it would stop this member again.
-    let snapshot = fetch_recent(options, peers, log, index).await?;
+    let snapshot = fetch_recent(options, peers, log, store, index).await?;
     if let Some(salvage) = salvage {
-        salvage.report(options.identity.member_id, &snapshot.rows)?;
+        salvage.report(options.identity.member_id, &*snapshot.staged.snapshot())?;
     }
-    store.replace(&mut snapshot.rows.into_iter().map(Ok))
+    snapshot.staged.install()
 }
 
 /// Replaces a lost state with that of another member.
@@ -117,10 +117,10 @@ async fn restore_from_peer(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
-    store: &dyn StateStore,
+    store: &Arc<dyn StateStore>,
 ) -> io::Result<()> {
-    let snapshot = fetch_recent(options, peers, log, 0).await?;
-    store.replace(&mut snapshot.rows.into_iter().map(Ok))
+    let snapshot = fetch_recent(options, peers, log, store, 0).await?;
+    snapshot.staged.install()
 }
 
 /// Fetches another member's state that includes the entry `known` and all that the log has purged. Retries until it succeeds.
@@ -128,6 +128,7 @@ async fn fetch_recent(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
+    store: &Arc<dyn StateStore>,
     known: u64,
 ) -> io::Result<raft::FetchedSnapshot> {
     let me = options.identity.member_id;
@@ -147,7 +148,7 @@ async fn fetch_recent(
     let needed = log.state().purged.map_or(0, |id| id.index).max(known);
     loop {
         for id in &others {
-            match fetch(peers, *id).await {
+            match fetch(peers, *id, store).await {
                 Ok(snapshot) if snapshot.last.index >= needed => {
                     tracing::info!(
                         index = snapshot.last.index,
@@ -198,8 +199,12 @@ async fn discard_conflicting_tail(log: &Log, applied: log::LogId) -> io::Result<
         .unwrap_or_else(|_| Err(io::Error::other("the Raft log was closed")))
 }
 
-async fn fetch(peers: &Peers, from: u64) -> io::Result<raft::FetchedSnapshot> {
-    let mut stream = peers
+async fn fetch(
+    peers: &Peers,
+    from: u64,
+    store: &Arc<dyn StateStore>,
+) -> io::Result<raft::FetchedSnapshot> {
+    let stream = peers
         .open(from, Purpose::Snapshot)
         .await
         .map_err(io::Error::other)?;
@@ -209,7 +214,7 @@ async fn fetch(peers: &Peers, from: u64) -> io::Result<raft::FetchedSnapshot> {
         .send(Frame { kind })
         .await
         .map_err(|_| io::Error::other("the stream closed"))?;
-    raft::fetch_snapshot(&mut stream).await
+    raft::fetch_snapshot(stream, Arc::clone(store)).await
 }
 
 fn invalid(error: impl ToString) -> io::Error {

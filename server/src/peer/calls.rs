@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::routes::Router;
 use super::traffic::{HeartbeatStats, Link};
-use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
+use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream, send_paced};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -210,7 +210,7 @@ impl Peers {
 
 async fn forward_frames(mut from: BoxStream<'static, Frame>, to: &mpsc::Sender<Frame>) {
     while let Some(frame) = from.next().await {
-        if to.send(frame).await.is_err() {
+        if send_paced(to, frame).await.is_err() {
             return;
         }
     }

@@ -20,13 +20,18 @@ use std::time::Duration;
 use baton_proto::peer::{Frame, Hello};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use prost::Message;
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::SendError;
 
 /// Lowest and highest supported peer protocol version. Version 2 added offers and relaying.
 pub const PROTOCOL_VERSIONS: (u32, u32) = (1, 2);
 
 /// Number of frames buffered in each direction before the sender waits.
 pub const FRAMES_BUFFERED: usize = 256;
+
+/// Approximate number of bytes that [`send_paced`] lets a stream buffer.
+const BYTES_BUFFERED: usize = 4 << 20;
 
 /// The error kind for rejecting a stream from a removed member.
 pub const REMOVED: io::ErrorKind = io::ErrorKind::PermissionDenied;
@@ -42,6 +47,18 @@ pub struct PeerStream {
     pub tx: mpsc::Sender<Frame>,
     /// From the other member; ends when the stream breaks.
     pub rx: BoxStream<'static, Frame>,
+}
+
+/// Sends a frame that may be large. The larger it is, the fewer frames may be buffered ahead of it.
+///
+/// # Errors
+/// The stream is closed.
+pub async fn send_paced(tx: &mpsc::Sender<Frame>, frame: Frame) -> Result<(), SendError<()>> {
+    let ahead = BYTES_BUFFERED / frame.encoded_len().max(1);
+    let free = tx.max_capacity().saturating_sub(ahead).max(1);
+    let permit = tx.reserve_many(free).await?.next();
+    permit.ok_or(SendError(()))?.send(frame);
+    Ok(())
 }
 
 /// Returns the dialing and the accepting member for this hop of a stream.

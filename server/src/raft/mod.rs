@@ -42,12 +42,12 @@ use tokio::sync::mpsc;
 
 use crate::apply::apply_loop::ApplyLoop;
 use crate::peer::{CallError, PeerStream, Peers};
-use crate::storage::LOST_MEMBER_HELP;
 use crate::storage::flusher::Flusher;
 use crate::storage::wal::{Log, WeakLog};
+use crate::storage::{LOST_MEMBER_HELP, Replacement, StateStore, out_of_space};
 use log_store::LogStore;
 use network::Network;
-use snapshot::{Received, Row, Snapshot, SnapshotData};
+use snapshot::{Received, Snapshot, SnapshotData};
 use state_machine::StateMachine;
 use timers::{RESPONSE_TIMEOUTS, Timers, TransferGuard};
 use types::{
@@ -55,6 +55,9 @@ use types::{
     VoteResponse, append, append_result_to_proto, log_id, vote, vote_request,
     vote_response_to_proto, vote_to_proto,
 };
+
+/// Delay before a member with a full disk rejects a snapshot. The leader retries at once.
+const FULL_DISK_DELAY: Duration = Duration::from_secs(5);
 
 /// Raft timing and log retention settings.
 #[derive(Clone, Debug)]
@@ -640,11 +643,21 @@ impl Raft {
     /// Receives a snapshot from the leader, installs it and reports the result to the leader. Returns whether it was installed.
     pub async fn receive_snapshot(
         &self,
-        mut rx: BoxStream<'static, Frame>,
+        rx: BoxStream<'static, Frame>,
         tx: mpsc::Sender<Frame>,
     ) -> bool {
-        let result = match snapshot::receive(&mut rx).await {
+        let store = Arc::clone(&self.apply_loop.store);
+        let result = match snapshot::receive(rx, store).await {
             Ok(received) => self.install(received).await,
+            Err(error) if out_of_space(&error) => {
+                tracing::error!(
+                    %error,
+                    "cannot store the leader's snapshot, so this member cannot catch up: free up disk space. Its current \
+                     state is intact, and the leader will retry"
+                );
+                tokio::time::sleep(FULL_DISK_DELAY).await;
+                Err(error)
+            }
             Err(e) => Err(e),
         };
         let installed = result.is_ok();
@@ -671,14 +684,18 @@ impl Raft {
     ) -> io::Result<openraft::raft::SnapshotResponse<TypeConfig>> {
         let log = self.log.upgrade();
         let log = log.ok_or_else(|| io::Error::other("the log was closed"))?;
-        let Received { leader, meta, rows } = received;
+        let Received {
+            leader,
+            meta,
+            staged,
+        } = received;
         let last = meta.last_log_id;
         let installed = if last.is_some_and(|last| has_entry(&log, &last)) {
             // Skip the installation: openraft would assume that the log ends at the snapshot, although it has later entries.
             let vote = self.inner.metrics().borrow_watched().vote;
             openraft::raft::SnapshotResponse::new(vote)
         } else {
-            let snapshot = self.prepare(meta, rows).await?;
+            let snapshot = self.prepare(meta, staged).await?;
             let installed = self.inner.install_full_snapshot(leader, snapshot).await;
             installed.map_err(io::Error::other)?
         };
@@ -686,12 +703,16 @@ impl Raft {
         Ok(installed)
     }
 
-    async fn prepare(&self, meta: types::SnapshotMeta, rows: Vec<Row>) -> io::Result<Snapshot> {
+    async fn prepare(
+        &self,
+        meta: types::SnapshotMeta,
+        staged: Replacement,
+    ) -> io::Result<Snapshot> {
         let last = meta.last_log_id.map(types::log_id_to_proto);
         let installing = metrics::gauge!("etcd_server_snapshot_apply_in_progress_total");
         installing.set(1.0);
         let last = last.unwrap_or_default();
-        let prepared = self.apply_loop.prepare(last, Arc::new(rows)).await;
+        let prepared = self.apply_loop.prepare(last, staged).await;
         installing.set(0.0);
         let snapshot = SnapshotData::Prepared(Arc::new(Mutex::new(Some(prepared?))));
         Ok(Snapshot { meta, snapshot })
@@ -713,20 +734,25 @@ pub async fn send_state(flusher: &Flusher, tx: &mpsc::Sender<Frame>) -> io::Resu
     snapshot::send(tx, vote(&log::Vote::default()), &now).await
 }
 
-/// A snapshot as rows, fetched from another member.
+/// A snapshot fetched from another member.
 pub struct FetchedSnapshot {
     /// ID of the last entry that the snapshot includes.
     pub last: log::LogId,
-    /// The rows of the state store.
-    pub rows: Vec<(baton_state_machine::Table, Bytes, Bytes)>,
+    /// The rows, staged in the state store.
+    pub staged: Replacement,
 }
 
 /// Receives the snapshot from [`send_state`], before Raft starts on this member.
 ///
 /// # Errors
-/// The stream breaks, or the snapshot is corrupt or empty.
-pub async fn fetch_snapshot(stream: &mut PeerStream) -> io::Result<FetchedSnapshot> {
-    let received = snapshot::receive(&mut stream.rx).await?;
+/// The stream breaks, the disk is full, or the snapshot is corrupt or empty.
+pub async fn fetch_snapshot(
+    stream: PeerStream,
+    store: Arc<dyn StateStore>,
+) -> io::Result<FetchedSnapshot> {
+    // Dropping the sender would end the stream.
+    let PeerStream { tx: _open, rx } = stream;
+    let received = snapshot::receive(rx, store).await?;
     let last = received
         .meta
         .last_log_id
@@ -734,7 +760,7 @@ pub async fn fetch_snapshot(stream: &mut PeerStream) -> io::Result<FetchedSnapsh
         .ok_or_else(|| io::Error::other("the snapshot is empty"))?;
     Ok(FetchedSnapshot {
         last,
-        rows: received.rows,
+        staged: received.staged,
     })
 }
 

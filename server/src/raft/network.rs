@@ -30,13 +30,16 @@ use super::types::{
     AppendRequest, AppendResult, LogId, PeerNode, TypeConfig, Vote, VoteRequest, VoteResponse,
     append_result, append_to_proto, log_id, vote, vote_request_to_proto, vote_response,
 };
+use crate::base::memory;
 use crate::peer::{CallError, Direction, PeerStream, Peers, Transfer};
 use crate::storage::wal::WeakLog;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
-/// Maximum number of unacknowledged append messages per stream.
-const APPENDS_IN_FLIGHT_MAX: usize = 64;
+/// Returns the maximum number of unacknowledged append messages per stream. Each may hold a megabyte.
+fn appends_in_flight_max() -> usize {
+    memory::scaled(64) as usize
+}
 
 /// Timeout for a member's next append acknowledgement. In-flight entries cannot be purged from the log, so the leader must not
 /// wait forever for a hung disk. Slow disks and links stay below this limit.
@@ -206,7 +209,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
     async fn next(&mut self) -> Option<Result<AppendResult, RPCError<TypeConfig>>> {
         loop {
             let stream = self.stream.as_mut()?;
-            let may_send = self.input.is_some() && *self.in_flight < APPENDS_IN_FLIGHT_MAX;
+            let may_send = self.input.is_some() && *self.in_flight < appends_in_flight_max();
             if *self.in_flight == 0 && !may_send {
                 return None;
             }
@@ -451,7 +454,11 @@ impl NetSnapshot<TypeConfig> for Connection {
                 return Err(io::Error::new(io::ErrorKind::NotConnected, late));
             }
             let transfer = Transfer::begin(Direction::Send, self.target);
-            snapshot::send(&stream.tx, leader, &snapshot).await?;
+            match snapshot::send(&stream.tx, leader, &snapshot).await {
+                // A member that stops reading reports why.
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
+                sent => sent?,
+            }
             // Release the view before waiting for the member: the store cannot reclaim space while a view is open.
             drop(snapshot);
             while let Some(frame) = stream.rx.next().await {

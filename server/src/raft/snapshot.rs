@@ -1,4 +1,5 @@
-//! Raft snapshot transfer: the sender streams the rows of a state store view, and the receiver verifies them and builds a new store.
+//! Raft snapshot transfer: the sender streams the rows of a state store view, and the receiver writes them straight into a
+//! staged store. Neither side holds more than a few chunks in memory.
 
 use std::io;
 use std::sync::Arc;
@@ -18,14 +19,14 @@ use super::types::{
 };
 use crate::apply::apply_loop::Prepared;
 use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::peer::send_paced;
 use crate::storage::state_hash;
-use crate::storage::{STATE_HASH_KEY, Snapshot as View, meta_value, read_position};
+use crate::storage::{
+    Pages, Replacement, Row, STATE_HASH_KEY, Snapshot as View, StateStore, read_position,
+};
 
 /// Maximum number of rows per chunk. The store returns fewer if the rows are large.
 const CHUNK_ROWS: usize = 1024;
-
-/// One row: table, key, value.
-pub type Row = (Table, Bytes, Bytes);
 
 /// The snapshot payload that openraft passes around.
 #[derive(Clone)]
@@ -40,8 +41,7 @@ pub enum SnapshotData {
 pub struct Received {
     pub leader: Vote,
     pub meta: SnapshotMeta,
-    /// In key order.
-    pub rows: Vec<Row>,
+    pub staged: Replacement,
 }
 
 pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
@@ -60,7 +60,7 @@ fn closed() -> io::Error {
 
 async fn send_frame(tx: &mpsc::Sender<Frame>, kind: frame::Kind) -> io::Result<()> {
     let frame = Frame { kind: Some(kind) };
-    tx.send(frame).await.map_err(|_| closed())
+    send_paced(tx, frame).await.map_err(|_| closed())
 }
 
 /// Sends `snapshot` as a start frame, chunks of rows in key order, and an end frame with a checksum over all rows.
@@ -109,11 +109,15 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
 
-/// Receives a snapshot from [`send`] and verifies all of it before returning any.
+/// Receives a snapshot from [`send`] into a staged replacement of `store`, and verifies it.
 ///
 /// # Errors
-/// If the stream breaks, a required field is missing, the checksum differs, or the rows do not match the metadata.
-pub async fn receive(rx: &mut BoxStream<'static, Frame>) -> io::Result<Received> {
+/// If the stream breaks, a required field is missing, the checksum differs, the rows do not match the metadata, or the disk is
+/// full. The staged rows are then deleted.
+pub async fn receive(
+    mut rx: BoxStream<'static, Frame>,
+    store: Arc<dyn StateStore>,
+) -> io::Result<Received> {
     let Some(Frame {
         kind: Some(frame::Kind::SnapshotStart(start)),
     }) = rx.next().await
@@ -129,85 +133,104 @@ pub async fn receive(rx: &mut BoxStream<'static, Frame>) -> io::Result<Received>
         .membership
         .ok_or_else(|| invalid("a snapshot without a membership"))?;
     let last_log_id: Option<LogId> = start.last_log_id.map(log_id);
-    let mut rows = Vec::new();
-    let received = receive_rows(rx, &mut rows).await.and_then(|()| {
-        check_position(&rows, start.last_log_id).inspect_err(|error| {
-            tracing::error!(
-                %error,
-                "rejected snapshot: its rows do not match its metadata. The sender will retry. If this repeats, move \
-                 the leadership with `batonctl move-leader`, and upgrade or replace the sender"
-            );
-        })
-    });
-    if let Err(error) = received {
-        // Drop the rows in chunks, so that a large snapshot does not delay heartbeats.
-        while !rows.is_empty() {
-            rows.truncate(rows.len().saturating_sub(CHUNK_ROWS));
-            tokio::task::yield_now().await;
-        }
-        return Err(error);
-    }
+    let staged = store.receive(pages(rx)).await?;
+    check_position(&*staged.snapshot(), start.last_log_id).inspect_err(|error| {
+        tracing::error!(
+            %error,
+            "rejected snapshot: its rows do not match its metadata. The sender will retry. If this repeats, move the \
+             leadership with `batonctl move-leader`, and upgrade or replace the sender"
+        );
+    })?;
     let meta = SnapshotMeta {
         last_log_id,
         last_membership: stored_membership(&membership),
     };
-    Ok(Received { leader, meta, rows })
+    Ok(Received {
+        leader,
+        meta,
+        staged,
+    })
 }
 
 /// Checks that the rows are the state after the entry `last`. Installing any other state would apply entries twice or skip them.
-fn check_position(rows: &[Row], last: Option<log::LogId>) -> io::Result<()> {
+fn check_position(rows: &dyn View, last: Option<log::LogId>) -> io::Result<()> {
     if planted(Mutant::TornSnapshot) {
         return Ok(());
     }
-    let (applied, _) = read_position(|key| Ok(meta_value(rows, key)))?;
+    let (applied, _) = read_position(|key| rows.get(Table::Meta, key))?;
     if applied != last {
         let [applied, last] = [applied, last].map(|id| id.unwrap_or_default().index);
         return Err(invalid(&format!(
             "the snapshot claims to end at entry {last}, but its rows are at entry {applied}"
         )));
     }
-    let hash = meta_value(rows, STATE_HASH_KEY);
+    let hash = rows.get(Table::Meta, STATE_HASH_KEY)?;
     state_hash::decode(hash, last.unwrap_or_default()).map(drop)
 }
 
-async fn receive_rows(rx: &mut BoxStream<'static, Frame>, rows: &mut Vec<Row>) -> io::Result<()> {
-    let mut crc = 0;
-    loop {
+/// Returns the rows of each chunk. The stream ends without an error only if the end frame confirms all rows.
+fn pages(rx: BoxStream<'static, Frame>) -> Pages {
+    let next = |(mut rx, mut seen): (BoxStream<'static, Frame>, Seen)| async move {
         match rx.next().await.ok_or_else(closed)?.kind {
             Some(frame::Kind::SnapshotChunk(chunk)) => {
                 reach(Point::SnapshotReceive).await;
-                for row in chunk.rows {
-                    crc = add_to_crc(crc, &row);
-                    let table = match row.table {
-                        t if t == Table::Rev as u32 => Table::Rev,
-                        t if t == Table::Meta as u32 => Table::Meta,
-                        _ => return Err(invalid("a snapshot row of an unknown table")),
-                    };
-                    rows.push((table, row.key, row.value));
-                }
+                let rows = chunk.rows.into_iter().map(|row| seen.add(row));
+                let rows = rows.collect::<io::Result<_>>()?;
+                Ok(Some((rows, (rx, seen))))
             }
-            Some(frame::Kind::SnapshotEnd(end)) => {
-                if end.crc32c != crc || end.rows != rows.len() as u64 {
-                    return Err(invalid("the snapshot's checksum differs"));
-                }
-                return Ok(());
-            }
-            _ => return Err(invalid("an unexpected frame within a snapshot")),
+            Some(frame::Kind::SnapshotEnd(end)) if end == seen.end => Ok(None),
+            Some(frame::Kind::SnapshotEnd(_)) => Err(invalid("the snapshot's checksum differs")),
+            _ => Err(invalid("an unexpected frame within a snapshot")),
         }
+    };
+    futures_util::stream::try_unfold((rx, Seen::default()), next).boxed()
+}
+
+/// A summary of the rows received so far.
+#[derive(Default)]
+struct Seen {
+    /// The end frame that matches these rows.
+    end: SnapshotEnd,
+    last: Option<(Table, Bytes)>,
+}
+
+impl Seen {
+    /// Checks a row before it is staged. The checksum comes too late for that: fjall panics on a key that is empty, too long or
+    /// out of order.
+    fn add(&mut self, row: SnapshotRow) -> io::Result<Row> {
+        self.end.crc32c = add_to_crc(self.end.crc32c, &row);
+        self.end.rows += 1;
+        let table = match row.table {
+            t if t == Table::Rev as u32 => Table::Rev,
+            t if t == Table::Meta as u32 => Table::Meta,
+            _ => return Err(invalid("a snapshot row of an unknown table")),
+        };
+        if row.key.is_empty() || row.key.len() > usize::from(u16::MAX) {
+            return Err(invalid("a snapshot row whose key is empty or too long"));
+        }
+        let position = Some((table, row.key.clone()));
+        if position <= self.last {
+            return Err(invalid("the snapshot's rows are out of order"));
+        }
+        self.last = position;
+        Ok((table, row.key, row.value))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use baton_state_machine::RowChange;
+    use futures_util::FutureExt;
+    use futures_util::stream::iter;
     use prost::Message;
     use tokio_stream::wrappers::ReceiverStream;
 
     use super::*;
-    use crate::storage::{APPLIED_KEY, MemStore, StateStore};
+    use crate::peer::FRAMES_BUFFERED;
+    use crate::storage::{APPLIED_KEY, AllRows, FjallStore, MemStore, SCAN_BYTES};
 
-    /// Transfers a snapshot whose metadata, applied row and hash row name these entries.
-    async fn transfer(claimed: u64, applied: u64, hashed: u64) -> io::Result<Received> {
+    /// Returns a snapshot of `chunks` large rows, whose metadata, applied row and hash row name these entries.
+    fn snapshot(chunks: u8, claimed: u64, applied: u64, hashed: u64) -> Snapshot {
         let id = |index| log::LogId { term: 1, index };
         let hash = log::StoredStateHash {
             log_id: Some(id(hashed)),
@@ -224,22 +247,69 @@ mod tests {
         });
         let store = MemStore::new();
         store.write(rows.into()).unwrap();
-        let snapshot = Snapshot {
+        let value = Bytes::from(vec![0; SCAN_BYTES]);
+        let large = (0..chunks).map(|key| RowChange {
+            table: Table::Rev,
+            key: vec![key].into(),
+            value: Some(value.clone()),
+        });
+        store.write(large.collect()).unwrap();
+        Snapshot {
             meta: SnapshotMeta {
                 last_log_id: Some(log_id(id(claimed))),
                 last_membership: Default::default(),
             },
             snapshot: SnapshotData::View(store.snapshot()),
-        };
-        let (tx, rx) = mpsc::channel(8);
-        let leader = vote(&log::Vote::default());
-        send(&tx, leader, &snapshot).await.unwrap();
-        receive(&mut ReceiverStream::new(rx).boxed()).await
+        }
+    }
+
+    async fn frames(snapshot: &Snapshot) -> Vec<Frame> {
+        let (tx, rx) = mpsc::channel(FRAMES_BUFFERED);
+        let sent = async move { send(&tx, vote(&log::Vote::default()), snapshot).await };
+        let (sent, frames) = tokio::join!(sent, ReceiverStream::new(rx).collect());
+        sent.unwrap();
+        frames
+    }
+
+    async fn transfer(claimed: u64, applied: u64, hashed: u64) -> io::Result<Received> {
+        let frames = frames(&snapshot(0, claimed, applied, hashed)).await;
+        receive(iter(frames).boxed(), Arc::new(MemStore::new())).await
     }
 
     #[tokio::test]
     async fn a_consistent_snapshot_is_accepted() {
-        assert_eq!(transfer(7, 7, 7).await.unwrap().rows.len(), 2);
+        let staged = transfer(7, 7, 7).await.unwrap().staged;
+        assert_eq!(AllRows::of(&*staged.snapshot()).count(), 2);
+    }
+
+    #[tokio::test]
+    async fn a_sender_queues_only_a_few_chunks_for_a_slow_receiver() {
+        let (tx, rx) = mpsc::channel(FRAMES_BUFFERED);
+        let snapshot = snapshot(20, 7, 7, 7);
+        let sent = send(&tx, vote(&log::Vote::default()), &snapshot);
+        assert!(sent.now_or_never().is_none());
+        assert!((2..=5).contains(&rx.len()), "{} frames", rx.len());
+    }
+
+    #[tokio::test]
+    async fn a_damaged_transfer_is_rejected_and_leaves_no_files() {
+        type Damage = fn(&mut Vec<Frame>);
+        let cases: [(Damage, &str); 3] = [
+            (|frames| frames.truncate(3), "stream closed"),
+            (|frames| drop(frames.remove(2)), "checksum differs"),
+            (|frames| frames.swap(1, 2), "out of order"),
+        ];
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(FjallStore::open(dir.path()).unwrap());
+        for (damage, reason) in cases {
+            let mut frames = frames(&snapshot(3, 7, 7, 7)).await;
+            damage(&mut frames);
+            let received = receive(iter(frames).boxed(), store.clone()).await;
+            let error = received.err().expect("an error");
+            assert!(error.to_string().contains(reason), "{error}");
+            assert!(!dir.path().join("state-2").exists());
+            assert_eq!(AllRows::of(&*store.snapshot()).count(), 0);
+        }
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ use crate::apply::apply_loop::{ApplyLoop, Entry, Payload};
 use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::base::feature_level;
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use crate::storage::{self, AllRows, read_position};
+use crate::storage::{self, LiveRows, read_position};
 
 /// Maximum number of entries applied per acquisition of the state's lock.
 const BATCH_ENTRIES_MAX: usize = 256;
@@ -167,9 +167,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             SnapshotData::Prepared(prepared) => prepared.lock().take(),
             // openraft reinstalls a local snapshot only if the state machine lost its state, and this one is persistent.
             SnapshotData::View(view) => {
-                let read = move || AllRows::of(&*view).collect::<io::Result<_>>();
-                let rows = Arc::new(self.apply_loop.flusher.run(read).await??);
-                Some(self.apply_loop.prepare(last, rows).await?)
+                let store = Arc::clone(&self.apply_loop.store);
+                let staged = store.copy(view, LiveRows::all()).await?;
+                Some(self.apply_loop.prepare(last, staged).await?)
             }
         };
         let prepared = prepared.ok_or_else(|| io::Error::other("a snapshot was given twice"))?;

@@ -14,17 +14,19 @@ use baton_state_machine::{Arena, RowChange, Table};
 use bytes::Bytes;
 use fjall::config::BlockSizePolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::mpsc;
 
 use super::fs_util::{self, sync_dir};
 use super::state_store::resume_after;
 use super::{
-    AllRows, EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
-    out_of_space,
+    AllRows, EachRow, LiveRows, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore,
+    StateStore, out_of_space,
 };
 use crate::base::chaos::{Point, point};
+use crate::base::memory;
 
 /// File that names the live state directory.
 const CURRENT: &str = "CURRENT";
@@ -40,6 +42,8 @@ const CACHE_BYTES: u64 = 4 << 20;
 const JOURNAL_BYTES: u64 = 128 << 20;
 /// Size at which a table's memtable is flushed. The memtable's actual memory usage is twice this.
 const MEMTABLE_BYTES: u64 = 2 << 20;
+/// Writes wait for a flush once a memtable has reached the memory limit divided by this.
+const MEMTABLE_DIVISOR: u64 = 32;
 /// Data block size. Startup and backups scan rows sequentially, which is faster with large blocks.
 const BLOCK_BYTES: u32 = 16 << 10;
 /// Rows per batch when writing to a staged store.
@@ -259,6 +263,13 @@ impl OpenDatabase {
         before_batch.clone().unwrap_or_else(current)
     }
 
+    fn snapshot(self: Arc<Self>) -> Arc<dyn Snapshot> {
+        Arc::new(FjallSnapshot {
+            view: self.view(),
+            open: self,
+        })
+    }
+
     fn write_durably(&self, rows: impl IntoIterator<Item = RowChange>) -> io::Result<()> {
         self.write(rows).map_err(to_io)?;
         let database = self.database();
@@ -266,9 +277,13 @@ impl OpenDatabase {
     }
 
     /// Flushes the memtable of `table` and waits for it. fjall's `rotate_memtable_and_wait` waits forever if the flush fails.
-    #[allow(clippy::disallowed_methods)] // Real file system only, on a thread that may block.
     fn flush(&self, table: &Keyspace) -> fjall::Result<()> {
         table.rotate_memtable()?;
+        self.wait_for_flush(table)
+    }
+
+    #[allow(clippy::disallowed_methods)] // Real file system only, on a thread that may block.
+    fn wait_for_flush(&self, table: &Keyspace) -> fjall::Result<()> {
         while table.tree.sealed_memtable_count() > 0 {
             // Fails once fjall's worker has failed, which nothing else reveals.
             self.database().persist(PersistMode::Buffer)?;
@@ -282,9 +297,14 @@ impl OpenDatabase {
     /// fjall's own trigger queues another request with every batch until its worker responds. If that fills the queue, the worker
     /// deadlocks waiting for room in a queue that only it drains.
     fn flush_large_memtables(&self) -> fjall::Result<()> {
+        let stall_bytes = memory::share(MEMTABLE_DIVISOR, u64::MAX).max(2 * MEMTABLE_BYTES);
         for table in self.tables() {
-            let is_large = table.tree.active_memtable().size() >= MEMTABLE_BYTES;
-            if is_large && table.tree.sealed_memtable_count() == 0 {
+            let bytes = table.tree.active_memtable().size();
+            // The worker flushes nothing while it merges files, and fjall would let the memtable grow without bound.
+            if bytes >= stall_bytes {
+                self.wait_for_flush(table)?;
+            }
+            if bytes >= MEMTABLE_BYTES && table.tree.sealed_memtable_count() == 0 {
                 table.rotate_memtable()?;
             }
         }
@@ -314,11 +334,7 @@ impl FjallStore {
         };
         // Make `CURRENT` durable before deleting the other states: until then, a crash could revert to one of them.
         sync_dir(&dir).map_err(io(&dir))?;
-        for other in state_names(&dir).map_err(io(&dir))? {
-            if other != name {
-                fs::remove_dir_all(dir.join(&other)).map_err(io(&dir.join(&other)))?;
-            }
-        }
+        remove_other_states(&dir, &name).map_err(io(&dir))?;
         let path = dir.join(name);
         let is_new = newest_journal(&path).is_err();
         // Opening syncs, too.
@@ -458,8 +474,29 @@ impl FjallStore {
         Ok(open)
     }
 
+    /// Like [`stage`](Self::stage), for a store that is in use: gives up before the rows fill the disk.
+    fn stage_within_reserve(
+        self: Arc<Self>,
+        rows: impl Iterator<Item = io::Result<Row>>,
+    ) -> io::Result<Replacement> {
+        self.check_copy_reserve()?;
+        let mut unchecked = 0;
+        let open = self.stage(&mut rows.map(|row| {
+            let (table, key, value) = row?;
+            unchecked += key.len() + value.len();
+            if unchecked >= COPY_CHECK_BYTES {
+                unchecked = 0;
+                self.check_copy_reserve()?;
+            }
+            Ok((table, key, value))
+        }))?;
+        open.remove_async.store(true, Ordering::Relaxed);
+        let open = Arc::new(open);
+        Ok(Box::new(StagedDatabase { store: self, open }))
+    }
+
     /// Makes `open` the live database. Returns the previous one, which is deleted when its last reader drops it.
-    fn install(&self, open: OpenDatabase) -> io::Result<Arc<OpenDatabase>> {
+    fn install(&self, open: Arc<OpenDatabase>) -> io::Result<Arc<OpenDatabase>> {
         let _one = self.replacing.lock();
         let name = open.path.file_name().unwrap_or_default().to_string_lossy();
         point(Point::ReplaceBeforeCurrent);
@@ -468,7 +505,7 @@ impl FjallStore {
         open.remove_async.store(false, Ordering::Relaxed);
         set_current(&self.dir, &name)?;
         point(Point::ReplaceAfterCurrent);
-        let old = std::mem::replace(&mut *self.open.write(), Arc::new(open));
+        let old = std::mem::replace(&mut *self.open.write(), open);
         old.replaced.store(true, Ordering::Relaxed);
         Ok(old)
     }
@@ -531,11 +568,7 @@ impl StateStore for FjallStore {
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        let open = self.current();
-        Arc::new(FjallSnapshot {
-            view: open.view(),
-            open,
-        })
+        self.current().snapshot()
     }
 
     fn replace(
@@ -543,16 +576,21 @@ impl StateStore for FjallStore {
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<()> {
         let open = self.stage(rows)?;
-        self.install(open).map(drop)
+        self.install(Arc::new(open)).map(drop)
     }
 
-    fn prepare(
-        self: Arc<Self>,
-        rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
-    ) -> io::Result<Replacement> {
-        let open = self.stage(rows)?;
-        open.remove_async.store(true, Ordering::Relaxed);
-        Ok(Box::new(StagedDatabase { store: self, open }))
+    fn receive(self: Arc<Self>, mut pages: Pages) -> BoxFuture<'static, io::Result<Replacement>> {
+        let (tx, rx) = mpsc::channel(1);
+        let feed = async move {
+            while let Some(page) = pages.next().await {
+                if tx.send(page.map(Some)).await.is_err() {
+                    return;
+                }
+            }
+            let _ = tx.send(Ok(None)).await;
+        };
+        let stage = move || self.stage_within_reserve(received_rows(rx));
+        async move { join(feed, blocking(stage)).await.1 }.boxed()
     }
 
     fn copy(
@@ -560,20 +598,7 @@ impl StateStore for FjallStore {
         view: Arc<dyn Snapshot>,
         mut needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>> {
-        blocking(move || {
-            self.check_copy_reserve()?;
-            let mut unchecked = 0;
-            let mut rows = needed.rows(&*view).map(|row| {
-                let (table, key, value) = row?;
-                unchecked += key.len() + value.len();
-                if unchecked >= COPY_CHECK_BYTES {
-                    unchecked = 0;
-                    self.check_copy_reserve()?;
-                }
-                Ok((table, key, value))
-            });
-            Arc::clone(&self).prepare(&mut rows)
-        })
+        blocking(move || self.stage_within_reserve(needed.rows(&*view)))
     }
 
     /// Flushes all rows to table files, which are synced when written, and truncates the journal. Otherwise the next start would
@@ -660,6 +685,23 @@ fn create_database(path: &Path) -> fjall::Result<()> {
     Ok(())
 }
 
+/// Blocks for the rows of each page. `None` marks the end, so that the rows of a canceled transfer never pass for complete.
+fn received_rows(
+    mut pages: mpsc::Receiver<io::Result<Option<Vec<Row>>>>,
+) -> impl Iterator<Item = io::Result<Row>> {
+    let mut page = Vec::new().into_iter();
+    std::iter::from_fn(move || {
+        while page.len() == 0 {
+            let canceled = || Err(io::Error::other("the transfer was canceled"));
+            match pages.blocking_recv().unwrap_or_else(canceled) {
+                Ok(next) => page = next?.into_iter(),
+                Err(error) => return Some(Err(error)),
+            }
+        }
+        page.next().map(Ok)
+    })
+}
+
 /// Bulk-loads rows that are sorted by table and key.
 fn ingest(
     open: &OpenDatabase,
@@ -679,6 +721,10 @@ fn ingest(
             let (_, key, value) = row?;
             ingestion.write(&key[..], &value[..]).map_err(to_io)?;
         }
+        // Finishing syncs the files, which is wasted on rows that end in an error.
+        if let Some(Err(error)) = rows.next_if(Result::is_err) {
+            return Err(error);
+        }
         ingestion.finish().map_err(to_io)?;
     }
     match rows.next() {
@@ -689,7 +735,7 @@ fn ingest(
 
 struct StagedDatabase {
     store: Arc<FjallStore>,
-    open: OpenDatabase,
+    open: Arc<OpenDatabase>,
 }
 
 impl StagedStore for StagedDatabase {
@@ -700,6 +746,10 @@ impl StagedStore for StagedDatabase {
             self.open.write(batch).map_err(to_io)?;
         }
         self.open.write_durably([])
+    }
+
+    fn snapshot(&self) -> Arc<dyn Snapshot> {
+        Arc::clone(&self.open).snapshot()
     }
 
     fn install(self: Box<Self>) -> io::Result<()> {
@@ -813,6 +863,18 @@ fn state_names(dir: &Path) -> io::Result<Vec<String>> {
     names.retain(|name| state_number(name).is_some());
     names.sort();
     Ok(names)
+}
+
+/// Removes all states but `live`, including those whose [creation](create_database) was interrupted.
+fn remove_other_states(dir: &Path, live: &str) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        let name = name.to_str().unwrap_or_default();
+        if name != live && state_number(name.trim_end_matches(".new")).is_some() {
+            fs::remove_dir_all(dir.join(name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the path for the next state directory.
@@ -981,6 +1043,17 @@ mod tests {
     }
 
     #[test]
+    fn the_rows_of_a_canceled_transfer_end_in_an_error() {
+        let (tx, rx) = tokio::sync::mpsc::channel(1);
+        let page = vec![(Table::Rev, Bytes::from_static(b"k"), Bytes::new())];
+        tx.try_send(Ok(Some(page))).unwrap();
+        drop(tx);
+        let mut rows = received_rows(rx);
+        assert!(rows.next().unwrap().is_ok());
+        assert!(rows.next().unwrap().is_err());
+    }
+
+    #[test]
     fn an_empty_journal_occupies_little_disk_space() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state");
@@ -995,9 +1068,10 @@ mod tests {
     #[test]
     fn an_interrupted_creation_is_restarted() {
         let dir = tempfile::tempdir().unwrap();
-        let half = dir.path().join("state-1.new");
-        fs::create_dir(&half).unwrap();
-        fs::write(half.join("version"), "half").unwrap();
+        for half in ["state-1.new", "state-2.new"].map(|name| dir.path().join(name)) {
+            fs::create_dir(&half).unwrap();
+            fs::write(half.join("version"), "half").unwrap();
+        }
         drop(FjallStore::open(dir.path()).unwrap());
         let mut left = fs::read_dir(dir.path()).unwrap().count();
         left -= usize::from(dir.path().join(CURRENT).exists());

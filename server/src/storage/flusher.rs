@@ -11,32 +11,32 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use baton_state_machine::{RowChange, Table};
+use baton_state_machine::RowChange;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::base::chaos::{Point, point, split_off_positions};
+use crate::base::memory;
 use crate::storage::{Replacement, Snapshot, StateStore};
 
 /// Bytes of unwritten rows at which proposals begin to wait.
 pub const QUEUE_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of unwritten rows at which the apply loop waits. Only a member whose store is slower than the leader's reaches this
 /// limit, because the proposals that feed it are throttled by another member's queue.
-pub const BACKLOG_BYTES_MAX: u64 = 4 * QUEUE_BYTES_MAX;
+pub const BACKLOG_BYTES_MAX: u64 = 2 * QUEUE_BYTES_MAX;
 /// Number of unsynced bytes that triggers a sync.
 const SYNC_BYTES: u64 = 32 << 20;
 /// Idle time after which unsynced writes are synced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Target number of rows per state store batch.
 const BATCH_ROWS: usize = 4096;
+/// Target bytes per state store batch. The store copies a batch before it writes any of it.
+const BATCH_BYTES: u64 = 4 << 20;
 /// How long rows are coalesced. A batch of one row costs nearly as much as a batch of a hundred.
 const COALESCE_TIME: Duration = Duration::from_millis(20);
 /// Number of queued bytes that ends coalescing early. Any job other than a write ends it too.
 const COALESCE_BYTES: u64 = 1 << 20;
-
-/// All rows of a snapshot, in key order.
-pub type AllRows = Arc<Vec<(Table, Bytes, Bytes)>>;
 
 /// A snapshot of the store, and its generation: the number of times that the state had been replaced.
 type View = (Arc<dyn Snapshot>, u64);
@@ -155,7 +155,7 @@ impl Flusher {
 
     /// Waits while more than `bytes_max` are unwritten, or less under a small memory limit.
     pub async fn room(&self, bytes_max: u64) {
-        let bytes_max = crate::base::memory::scaled(bytes_max);
+        let bytes_max = memory::scaled(bytes_max);
         while self.queued.bytes.load(Ordering::Relaxed) > bytes_max {
             let drained = self.queued.drained.notified();
             if self.queued.bytes.load(Ordering::Relaxed) <= bytes_max {
@@ -331,7 +331,7 @@ impl Work {
                     }
                     batch_bytes += bytes;
                     batch_revision = revision.or(batch_revision);
-                    if batch.len() < BATCH_ROWS {
+                    if batch.len() < BATCH_ROWS && batch_bytes < BATCH_BYTES {
                         continue;
                     }
                     self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
@@ -359,7 +359,7 @@ impl Work {
                     self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
                     let since = self.since_copy.take().filter(|_| !self.is_settled);
                     let ended = match (copy, since) {
-                        (Ok(_), Some((_, size))) if size > QUEUE_BYTES_MAX => {
+                        (Ok(_), Some((_, size))) if size > memory::scaled(QUEUE_BYTES_MAX) => {
                             Err(io::Error::other(
                                 "too many writes accumulated while the state store was being copied",
                             ))
@@ -398,7 +398,7 @@ impl Work {
         }
         if let Some((since, size)) = &mut self.since_copy {
             *size += *bytes;
-            match *size <= QUEUE_BYTES_MAX {
+            match *size <= memory::scaled(QUEUE_BYTES_MAX) {
                 true => since.extend_from_slice(batch),
                 false => *since = Vec::new(),
             }
@@ -411,10 +411,9 @@ impl Work {
         self.store.write(std::mem::take(batch))?;
         point(Point::FlushAfterWrite);
         self.unsynced += *bytes;
-        let before = self.queued.bytes.fetch_sub(*bytes, Ordering::Relaxed);
-        if before > QUEUE_BYTES_MAX {
-            self.queued.drained.notify_waiters();
-        }
+        self.queued.bytes.fetch_sub(*bytes, Ordering::Relaxed);
+        // Each waiter has its own threshold.
+        self.queued.drained.notify_waiters();
         *bytes = 0;
         if let Some(revision) = revision.take() {
             (self.hooks.written)(revision);
@@ -438,10 +437,23 @@ mod tests {
     use std::ops::Bound;
     use std::pin::pin;
 
+    use baton_state_machine::Table;
     use futures_util::future::FutureExt;
 
     use super::*;
-    use crate::storage::{LiveRows, MemStore};
+    use crate::storage::{LiveRows, MemStore, one_page};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_writer_that_waits_below_the_queue_limit_is_woken() {
+        let (flusher, work) = Flusher::new(Arc::new(MemStore::new()), Hooks::none());
+        flusher.write(vec![put("k")], None, 0);
+        tokio::select! {
+            biased;
+            room = tokio::time::timeout(SYNC_INTERVAL, flusher.room(0)) => room.expect("a wake-up"),
+            () = work.run() => panic!("the flusher exited early"),
+        }
+        assert_eq!(flusher.queued.bytes.load(Ordering::Relaxed), 0);
+    }
 
     /// Otherwise one table could persist an entry's rows while the other table's rows are lost with the truncated journal.
     #[tokio::test]
@@ -509,7 +521,7 @@ mod tests {
     async fn a_copy_does_not_replace_a_newer_state() {
         let rows = copied(async |flusher, store| {
             let rows = vec![(Table::Rev, "new".into(), Bytes::new())];
-            let newer = store.clone().prepare(&mut rows.into_iter().map(Ok));
+            let newer = store.clone().receive(one_page(rows)).await;
             flusher.replace(newer.unwrap()).await.unwrap();
         });
         assert_eq!(rows.await, ["new"]);
@@ -521,7 +533,7 @@ mod tests {
         let (flusher, work) = Flusher::new(Arc::new(store.clone()), Hooks::none());
         let tombstone = Bytes::from_static(b"tombstone");
         let rows = vec![(Table::Rev, tombstone.clone(), Bytes::new())];
-        let content = Arc::new(store.clone()).prepare(&mut rows.into_iter().map(Ok));
+        let content = Arc::new(store.clone()).receive(one_page(rows)).await;
         let mut replaced = pin!(flusher.replace(content.unwrap()));
         assert!(
             replaced.as_mut().now_or_never().is_none(),

@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use baton_state_machine::{RowChange, Table};
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryStreamExt};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::state_store::resume_after;
-use super::{EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore};
+use super::{
+    EachRow, LiveRows, Pages, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
+};
 
 /// Ordered tables in memory. Clones share the same store.
 #[derive(Clone, Debug, Default)]
@@ -69,9 +71,17 @@ impl MemStore {
         }
     }
 
-    fn install(&self, rows: Tables) -> io::Result<()> {
+    fn stage(
+        self: Arc<Self>,
+        rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
+    ) -> io::Result<Replacement> {
+        let rows = Arc::new(collect(rows)?);
+        Ok(Box::new(StagedTables { store: self, rows }))
+    }
+
+    fn install(&self, rows: Arc<Tables>) -> io::Result<()> {
         let mut state = self.lock_attached()?;
-        state.rows = Arc::new(rows);
+        state.rows = rows;
         state.undo.clear();
         Ok(())
     }
@@ -158,15 +168,11 @@ impl StateStore for MemStore {
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<()> {
-        self.install(collect(rows)?)
+        self.install(Arc::new(collect(rows)?))
     }
 
-    fn prepare(
-        self: Arc<Self>,
-        rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
-    ) -> io::Result<Replacement> {
-        let rows = collect(rows)?;
-        Ok(Box::new(StagedTables { store: self, rows }))
+    fn receive(self: Arc<Self>, pages: Pages) -> BoxFuture<'static, io::Result<Replacement>> {
+        async move { self.stage(&mut pages.try_concat().await?.into_iter().map(Ok)) }.boxed()
     }
 
     fn copy(
@@ -174,8 +180,8 @@ impl StateStore for MemStore {
         view: Arc<dyn Snapshot>,
         mut needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>> {
-        let prepared = self.prepare(&mut needed.rows(&*view));
-        std::future::ready(prepared).boxed()
+        let staged = self.stage(&mut needed.rows(&*view));
+        std::future::ready(staged).boxed()
     }
 
     fn settle(&self) -> io::Result<()> {
@@ -199,13 +205,17 @@ impl StateStore for MemStore {
 
 struct StagedTables {
     store: Arc<MemStore>,
-    rows: Tables,
+    rows: Arc<Tables>,
 }
 
 impl StagedStore for StagedTables {
     fn write(&mut self, rows: Vec<RowChange>) -> io::Result<()> {
-        change(&mut self.rows, rows);
+        change(Arc::make_mut(&mut self.rows), rows);
         Ok(())
+    }
+
+    fn snapshot(&self) -> Arc<dyn Snapshot> {
+        Arc::new(MemSnapshot(Arc::clone(&self.rows)))
     }
 
     fn install(self: Box<Self>) -> io::Result<()> {

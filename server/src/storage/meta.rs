@@ -1,9 +1,8 @@
-//! Keys of the server's own rows in [`Table::Meta`]: the applied position, the membership and the running hash.
+//! Keys of the server's own rows in [`Table::Meta`](baton_state_machine::Table::Meta): the applied position, the membership and the running hash.
 
 use std::io;
 
 use baton_proto::log;
-use baton_state_machine::Table;
 use bytes::Bytes;
 use prost::Message;
 
@@ -13,13 +12,6 @@ pub const APPLIED_KEY: &[u8] = b"server/applied";
 pub const MEMBERSHIP_KEY: &[u8] = b"server/membership";
 /// The hash of the state: an encoded `log::StoredStateHash`.
 pub const STATE_HASH_KEY: &[u8] = b"server/state-hash";
-
-/// Returns the value of a metadata row among all `rows` of a store, which are ordered by table and key.
-pub fn meta_value(rows: &[(Table, Bytes, Bytes)], key: &[u8]) -> Option<Bytes> {
-    let found =
-        rows.binary_search_by(|(table, other, _)| (*table, &other[..]).cmp(&(Table::Meta, key)));
-    found.ok().map(|position| rows[position].2.clone())
-}
 
 /// Reads the last applied entry and the membership of a state store or a snapshot.
 ///

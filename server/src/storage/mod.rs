@@ -29,11 +29,12 @@ pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
 pub use inspect::inspect;
 pub use mem_store::MemStore;
-pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, meta_value, read_position};
+pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, read_position};
 pub use real_disk::{RealDisk, RealFile};
 pub use sim_disk::{SimDisk, SimFile};
 pub use state_store::{
-    AllRows, EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
+    AllRows, EachRow, LiveRows, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore,
+    StateStore, one_page,
 };
 
 /// Recovery advice for a member that must not continue under its ID.

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::backup::Backup;
 use super::fs_util::{sync_dir, write_atomically};
 use super::state_digest::compact_revision;
-use crate::storage::{EachRow, Snapshot, meta_value, read_position};
+use crate::storage::{Snapshot, read_position};
 
 /// Maximum number of saved states. None is ever deleted automatically, so a member that keeps diverging stops at this limit
 /// instead of filling its disk.
@@ -55,7 +55,7 @@ impl Salvage {
     }
 
     /// Lists the keys that differ from the `majority`'s rows in `<index>.txt`.
-    pub fn report(self, member: u64, majority: &[(Table, Bytes, Bytes)]) -> io::Result<()> {
+    pub fn report(self, member: u64, majority: &dyn Snapshot) -> io::Result<()> {
         let differences = differences(member, &*self.view, majority)?;
         let report = self.backup.with_extension("txt");
         let lines = || {
@@ -82,7 +82,7 @@ pub fn save_if_contradicted(
     dir: &Path,
     member: u64,
     (view, size): (Arc<dyn Snapshot>, Size),
-    (last, incoming): (u64, &[(Table, Bytes, Bytes)]),
+    (last, incoming): (u64, &dyn Snapshot),
 ) -> io::Result<()> {
     let (applied, _) = read_position(|key| view.get(Table::Meta, key))?;
     let index = applied.map_or(0, |applied| applied.index);
@@ -96,14 +96,12 @@ pub fn save_if_contradicted(
 }
 
 /// Whether a change in `own` is missing from a `later` state that has not compacted it.
-fn is_contradicted(own: &dyn Snapshot, later: &[(Table, Bytes, Bytes)]) -> io::Result<bool> {
-    let compacted = compact_revision(meta_value(later, COMPACT_KEY).as_deref());
+fn is_contradicted(own: &dyn Snapshot, later: &dyn Snapshot) -> io::Result<bool> {
+    let compacted = compact_revision(later.get(Table::Meta, COMPACT_KEY)?.as_deref());
     let mut is_contradicted = false;
     own.each(Table::Rev, &mut |key, value| {
         if Rev::from_row_key(key).is_some_and(|(rev, _)| rev.main > compacted) {
-            let row = (Table::Rev, key, value);
-            let found = later.binary_search_by(|(t, k, v)| (*t, &k[..], &v[..]).cmp(&row));
-            is_contradicted |= found.is_err();
+            is_contradicted |= later.get(Table::Rev, key)?.as_deref() != Some(value);
         }
         Ok(())
     })?;
@@ -122,9 +120,6 @@ fn check_capacity(dir: &Path, backup: &Path) -> io::Result<()> {
     }
 }
 
-/// Passes every row of [`Table::Rev`] to a callback, in revision order.
-type Scan<'a> = &'a dyn Fn(&mut EachRow<'_>) -> io::Result<()>;
-
 /// The compared properties of a key.
 #[derive(PartialEq)]
 struct Summary {
@@ -138,30 +133,28 @@ struct Summary {
 fn differences(
     member: u64,
     own: &dyn Snapshot,
-    majority: &[(Table, Bytes, Bytes)],
+    majority: &dyn Snapshot,
 ) -> io::Result<Vec<(Bytes, &'static str)>> {
-    let ours: Scan<'_> = &|row| own.each(Table::Rev, row);
-    let theirs: Scan<'_> = &|row| {
-        let mut rows = majority.iter().filter(|(table, ..)| *table == Table::Rev);
-        rows.try_for_each(|(_, key, value)| row(key, value))
-    };
     let our_compacted = compact_revision(own.get(Table::Meta, COMPACT_KEY)?.as_deref());
-    let their_compacted = compact_revision(meta_value(majority, COMPACT_KEY).as_deref());
+    let their_compacted = compact_revision(majority.get(Table::Meta, COMPACT_KEY)?.as_deref());
     // The majority has moved on. The marker of the alarm's revision bump is the same log entry on both sides. Without it, the
     // same revision is the best approximation.
     let markers = (
-        find_marker(ours, member, our_compacted)?,
-        find_marker(theirs, member, their_compacted)?,
+        find_marker(own, member, our_compacted)?,
+        find_marker(majority, member, their_compacted)?,
     );
     let (our_end, their_end) = match markers {
         (Some(ours), Some(theirs)) => (ours, theirs),
         _ => {
             let mut end = our_compacted + 1;
-            each_change(ours, |revision, _, _| end = end.max(revision + 1))?;
+            each_change(own, |revision, _, _| end = end.max(revision + 1))?;
             (end, end.max(their_compacted + 1))
         }
     };
-    let (ours, theirs) = (keys_before(ours, our_end)?, keys_before(theirs, their_end)?);
+    let (ours, theirs) = (
+        keys_before(own, our_end)?,
+        keys_before(majority, their_end)?,
+    );
     let keys: BTreeSet<_> = ours.keys().chain(theirs.keys()).collect();
     let difference = |key: &Bytes| {
         let kind = match (ours.get(key), theirs.get(key)) {
@@ -180,8 +173,8 @@ fn differences(
 }
 
 /// Calls `visit` with each change: its revision, whether it is a deletion, and the key-value pair.
-fn each_change(scan: Scan<'_>, mut visit: impl FnMut(i64, bool, KeyValue)) -> io::Result<()> {
-    scan(&mut |key, value| {
+fn each_change(view: &dyn Snapshot, mut visit: impl FnMut(i64, bool, KeyValue)) -> io::Result<()> {
+    view.each(Table::Rev, &mut |key, value| {
         if let Some((rev, is_deletion)) = Rev::from_row_key(key) {
             visit(rev.main, is_deletion, KeyValue::decode(value)?);
         }
@@ -190,9 +183,9 @@ fn each_change(scan: Scan<'_>, mut visit: impl FnMut(i64, bool, KeyValue)) -> io
 }
 
 /// Returns the revision of the last bump on account of `member`, if the history before it is not compacted.
-fn find_marker(scan: Scan<'_>, member: u64, compacted: i64) -> io::Result<Option<i64>> {
+fn find_marker(view: &dyn Snapshot, member: u64, compacted: i64) -> io::Result<Option<i64>> {
     let (value, mut found) = (format!("{member:x}"), None);
-    each_change(scan, |revision, _, kv| {
+    each_change(view, |revision, _, kv| {
         if kv.key == REVISION_BUMP_KEY && kv.value == value {
             found = Some(revision);
         }
@@ -201,9 +194,9 @@ fn find_marker(scan: Scan<'_>, member: u64, compacted: i64) -> io::Result<Option
 }
 
 /// Returns the keys that existed just before the revision `end`.
-fn keys_before(scan: Scan<'_>, end: i64) -> io::Result<BTreeMap<Bytes, Summary>> {
+fn keys_before(view: &dyn Snapshot, end: i64) -> io::Result<BTreeMap<Bytes, Summary>> {
     let mut keys = BTreeMap::new();
-    each_change(scan, |revision, is_deletion, kv| {
+    each_change(view, |revision, is_deletion, kv| {
         if revision >= end {
             return;
         }
@@ -228,7 +221,7 @@ mod tests {
     use baton_state_machine::State;
 
     use super::*;
-    use crate::storage::{AllRows, MemStore, StateStore};
+    use crate::storage::{MemStore, StateStore};
 
     /// Returns a store with these writes applied. The key `bump` stands for a revision bump on account of member 0.
     fn store(writes: &[(&'static str, &'static str)]) -> Arc<dyn Snapshot> {
@@ -255,8 +248,7 @@ mod tests {
     }
 
     fn compare(own: &dyn Snapshot, majority: &dyn Snapshot) -> Vec<(Bytes, &'static str)> {
-        let majority: io::Result<Vec<_>> = AllRows::of(majority).collect();
-        differences(0, own, &majority.unwrap()).unwrap()
+        differences(0, own, majority).unwrap()
     }
 
     #[test]
@@ -285,10 +277,7 @@ mod tests {
     #[test]
     fn only_a_snapshot_with_another_history_is_a_contradiction() {
         let own = store(&[("k", "1")]);
-        let contradicts = |later: Arc<dyn Snapshot>| {
-            let rows: io::Result<Vec<_>> = AllRows::of(&*later).collect();
-            is_contradicted(&*own, &rows.unwrap()).unwrap()
-        };
+        let contradicts = |later: Arc<dyn Snapshot>| is_contradicted(&*own, &*later).unwrap();
         assert!(!contradicts(store(&[("k", "1"), ("k", "2")])));
         assert!(contradicts(store(&[("k", "2"), ("k", "1")])));
     }

@@ -7,9 +7,16 @@ use std::sync::Arc;
 use baton_state_machine::{RowChange, Table};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 
 /// Rows of a table in key order.
 pub type Rows = Vec<(Bytes, Bytes)>;
+
+/// One row: table, key, value.
+pub type Row = (Table, Bytes, Bytes);
+
+/// The rows of a whole store in pages, sorted by table and key. An error means that the rows are incomplete.
+pub type Pages = BoxStream<'static, io::Result<Vec<Row>>>;
 
 /// Soft limit on the bytes that one scan returns. Rows may be large, and a paginated scan holds each page in memory and occupies
 /// a thread while reading it.
@@ -22,6 +29,8 @@ pub type EachRow<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 pub trait StagedStore: Send {
     /// Adds rows durably.
     fn write(&mut self, rows: Vec<RowChange>) -> io::Result<()>;
+    /// Returns a view of the staged rows.
+    fn snapshot(&self) -> Arc<dyn Snapshot>;
     /// Replaces the live store atomically and durably.
     fn install(self: Box<Self>) -> io::Result<()>;
 }
@@ -54,12 +63,9 @@ pub trait StateStore: Send + Sync + 'static {
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<()>;
-    /// Stages `rows` without touching the live content. This is the slow part of [`replace`](Self::replace).
-    fn prepare(
-        self: Arc<Self>,
-        rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
-    ) -> io::Result<Replacement>;
-    /// [Stages](Self::prepare) a copy of the `needed` rows of `view`. Gives up before the copy fills the disk.
+    /// Stages `pages` as they arrive, without touching the live content. Gives up before they fill the disk.
+    fn receive(self: Arc<Self>, pages: Pages) -> BoxFuture<'static, io::Result<Replacement>>;
+    /// Stages a copy of the `needed` rows of `view`. Gives up before the copy fills the disk.
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
@@ -96,6 +102,11 @@ pub trait Snapshot: Send + Sync + 'static {
 /// Returns the bound that resumes a scan after the key `last`, or starts it if `None`.
 pub(super) fn resume_after(last: Option<&Bytes>) -> Bound<&[u8]> {
     last.map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]))
+}
+
+/// Returns `rows` as a single page.
+pub fn one_page(rows: Vec<Row>) -> Pages {
+    Box::pin(futures_util::stream::iter([Ok(rows)]))
 }
 
 /// Number of rows that [`AllRows`] reads per page.
@@ -136,6 +147,14 @@ pub struct LiveRows {
 }
 
 impl LiveRows {
+    /// Selects every row.
+    pub fn all() -> Self {
+        Self {
+            keys: Vec::new(),
+            behind: Bytes::new(),
+        }
+    }
+
     /// Returns the surviving rows of [`Table::Rev`] in `view`, followed by all of [`Table::Meta`].
     pub(super) fn rows<'a>(
         &'a mut self,

@@ -8,8 +8,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use baton_state_machine::{RowChange, Table};
-use batond::storage::{AllRows, FjallStore, LiveRows, MemStore, SCAN_BYTES, Snapshot, StateStore};
+use batond::storage::{
+    AllRows, FjallStore, LiveRows, MemStore, SCAN_BYTES, Snapshot, StateStore, one_page,
+};
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 
 use crate::rows::{block_on, key, keys, put, remove};
 
@@ -39,6 +42,7 @@ for_both_stores! {
     a_batch_is_visible_once_written_and_tables_do_not_mix,
     a_scan_honours_its_bound_and_its_limits,
     a_failed_or_dropped_replacement_changes_nothing,
+    received_rows_are_readable_while_staged_and_live_once_installed,
     a_replacement_removes_all_old_rows,
     a_rewrite_keeps_the_needed_rows_and_later_writes,
     a_snapshot_never_changes,
@@ -102,9 +106,33 @@ fn a_failed_or_dropped_replacement_changes_nothing(store: &Store) {
     let broken = [row(Table::Rev, 2), Err(io::Error::other("connection lost"))];
     let replaced = store.replace(&mut broken.into_iter());
     replaced.expect_err("the rows end in an error");
-    let prepared = Arc::clone(store).prepare(&mut [row(Table::Rev, 3)].into_iter());
-    drop(prepared.expect("prepare"));
+    let page = || row(Table::Rev, 3).map(|row| vec![row]);
+    let broken = stream::iter([page(), Err(io::Error::other("connection lost"))]);
+    assert!(block_on(|| Arc::clone(store).receive(broken.boxed())).is_err());
+    let staged = block_on(|| Arc::clone(store).receive(one_page(page().expect("a page"))));
+    drop(staged.expect("receive"));
     assert_eq!(keys(&**store, Table::Rev), [1]);
+}
+
+fn received_rows_are_readable_while_staged_and_live_once_installed(store: &Store) {
+    write(store, [put(Table::Rev, 1)]);
+    let rows = || {
+        [(Table::Rev, 2), (Table::Rev, 3), (Table::Meta, 1)]
+            .map(|(table, number)| row(table, number))
+    };
+    let pages = stream::iter(rows())
+        .flat_map(|row| stream::iter([row.map(|row| vec![row]), Ok(Vec::new())]));
+    let staged = block_on(|| Arc::clone(store).receive(pages.boxed())).expect("receive");
+    let view = staged.snapshot();
+    assert!(
+        AllRows::of(&*view)
+            .flatten()
+            .eq(rows().into_iter().flatten())
+    );
+    assert_eq!(keys(&**store, Table::Rev), [1]);
+    staged.install().expect("install");
+    assert_eq!(keys(&**store, Table::Rev), [2, 3]);
+    assert_eq!(keys(&**store, Table::Meta), [1]);
 }
 
 fn a_replacement_removes_all_old_rows(store: &Store) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use baton_state_machine::{RowChange, Table};
 use batond::storage::{FjallStore, MemStore, StateError, StateStore};
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 
 use crate::rows::{block_on, key, keys, put, remove};
 
@@ -18,7 +19,11 @@ fn copy_tree(from: &Path, to: &Path) {
         if entry.file_type().expect("type").is_dir() {
             copy_tree(&entry.path(), &target);
         } else {
-            fs::copy(entry.path(), target).expect("copy");
+            // fjall may delete a file in the background.
+            match fs::copy(entry.path(), target) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                copied => drop(copied.expect("copy")),
+            }
         }
     }
 }
@@ -95,6 +100,55 @@ fn an_unfinished_replacement_is_removed_when_the_store_is_opened() {
     let store = FjallStore::open(dir.path()).expect("open");
     assert!(!dir.path().join("state-2").exists());
     assert_eq!(keys(&store, Table::Rev), [1]);
+}
+
+#[test]
+fn received_pages_are_released_as_later_ones_arrive() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let store = Arc::new(FjallStore::open(dir.path()).expect("open"));
+    let mut sent: Vec<Bytes> = Vec::new();
+    let pages = stream::iter(0..50).map(move |number| {
+        let held = sent.iter().filter(|value| !value.is_unique()).count();
+        assert!(held <= 4, "{held} pages are in memory");
+        let value = Bytes::from(vec![0; 1000]);
+        sent.push(value.clone());
+        Ok(vec![(Table::Rev, key(number), value)])
+    });
+    block_on(|| store.receive(pages.boxed())).expect("receive");
+}
+
+#[test]
+fn a_crash_while_receiving_leaves_the_old_rows_or_all_new_ones() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let [live, partial, staged, installed] =
+        ["live", "partial", "staged", "installed"].map(|name| dir.path().join(name));
+    fs::create_dir(&live).expect("create");
+    let store = Arc::new(FjallStore::open(&live).expect("open"));
+    store.write(vec![put(Table::Rev, 99)]).expect("write");
+    store.sync().expect("sync");
+    let (from, to) = (live.clone(), partial.clone());
+    let pages = stream::iter(0..9).map(move |number| {
+        if number == 8 {
+            copy_tree(&from, &to);
+        }
+        Ok(vec![(Table::Rev, key(number), vec![0; 100_000].into())])
+    });
+    let received = block_on(|| Arc::clone(&store).receive(pages.boxed()));
+    // An open view keeps the old state on disk, as a crash before its removal would.
+    let _old = store.snapshot();
+    copy_tree(&live, &staged);
+    received.expect("receive").install().expect("install");
+    copy_tree(&live, &installed);
+    for (crashed, rows, leftover) in [
+        (partial, vec![99], "state-2"),
+        (staged, vec![99], "state-2"),
+        (installed, (0..9).collect(), "state-1"),
+    ] {
+        assert!(crashed.join(leftover).exists());
+        let store = FjallStore::open(&crashed).expect("open");
+        assert_eq!(keys(&store, Table::Rev), rows);
+        assert!(!crashed.join(leftover).exists());
+    }
 }
 
 #[test]
