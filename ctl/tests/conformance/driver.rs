@@ -87,6 +87,43 @@ pub enum Call {
     Revive(String),
     /// Takes a job ID. Returns the number of discarded jobs.
     Discard(String),
+    /// Returns the number of revived jobs.
+    ReviveAll,
+    /// Returns the number of discarded jobs.
+    DiscardAll,
+    /// Changes the settings that are `Some`. Returns the result of [`Policy::describe`] for the new policy.
+    SetPolicy(Policy),
+    ResetPolicy,
+    Pause,
+    Resume,
+    /// Finds the queue in the list of all queues. Returns `active`, `paused` or `unlisted`.
+    QueueStatus,
+    /// Takes a state as in [`job_counts`]. Lists the payloads.
+    Jobs(&'static str),
+    /// Takes a job ID. Returns the result of [`job_summary`], or `not found`.
+    Inspect(String),
+    /// Takes job IDs. Returns the number of cancelled jobs.
+    Cancel(Vec<String>),
+    /// Takes job IDs. Returns the number of jobs that became available.
+    RunNow(Vec<String>),
+    /// Takes states as in [`job_counts`]. Returns the number of purged jobs.
+    Purge(&'static [&'static str]),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Policy {
+    pub attempts: Option<u32>,
+    pub backoff: Option<Duration>,
+    pub capacity: Option<u64>,
+    pub dead_retention: Option<Duration>,
+    pub concurrency: Option<u32>,
+}
+
+impl Policy {
+    /// Formats the two settings that scenarios read back.
+    pub fn describe(attempts: Option<u32>, capacity: Option<u64>) -> String {
+        format!("attempts {attempts:?}, capacity {capacity:?}")
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -164,6 +201,29 @@ pub fn job_counts(counts: [u64; 5]) -> String {
     let states = ["available", "claimed", "delayed", "blocked", "dead"];
     let counts = counts.iter().zip(states).filter(|(count, _)| **count > 0);
     list(counts.map(|(count, state)| format!("{count} {state}")))
+}
+
+/// Formats a job. Every job that a driver pushes has an enqueue time.
+pub fn job_summary(
+    payload: &str,
+    state: &str,
+    attempts: u32,
+    last_error: &str,
+    has_enqueue_time: bool,
+) -> String {
+    assert!(has_enqueue_time);
+    format!("{payload} {state} {attempts} {last_error}")
+        .trim_end()
+        .into()
+}
+
+pub fn queue_status(paused: Option<bool>) -> String {
+    match paused {
+        Some(true) => "paused",
+        Some(false) => "active",
+        None => "unlisted",
+    }
+    .into()
 }
 
 pub fn text(bytes: &[u8]) -> String {

@@ -1,5 +1,6 @@
 //! Read-only views of a queue: its length, counts, next job and workers.
 
+use baton_client::v1::QueueStatsResponse;
 use baton_client::{Get, Txn};
 use baton_recipes_core::job_queue::{Dir, stats};
 use baton_recipes_core::txn::range;
@@ -65,6 +66,18 @@ pub struct QueueCounts {
     pub behind: u64,
     /// Dead-lettered. These do not count towards the queue's length.
     pub dead: u64,
+}
+
+impl QueueCounts {
+    pub(super) fn from_proto(stats: QueueStatsResponse) -> Self {
+        Self {
+            free: stats.free,
+            taken: stats.taken,
+            delayed: stats.delayed,
+            behind: stats.behind,
+            dead: stats.dead,
+        }
+    }
 }
 
 impl Queue {
@@ -133,14 +146,8 @@ impl QueueView {
     /// The read failed.
     pub async fn counts(&self) -> Result<QueueCounts, Error> {
         let request = stats::request(&self.keys, false);
-        let counts = stats::parse(&self.client.txn(Txn { request }).await?);
-        Ok(QueueCounts {
-            free: counts.free,
-            taken: counts.taken,
-            delayed: counts.delayed,
-            behind: counts.behind,
-            dead: counts.dead,
-        })
+        let response = self.client.txn(Txn { request }).await?;
+        Ok(QueueCounts::from_proto(stats::parse(&response)))
     }
 
     /// See [`Queue::inspect`].

@@ -1,4 +1,4 @@
-//! Read access to a queue without a session, and parsing of its keys.
+//! Access to a queue without a session, and parsing of its keys.
 
 use baton_client::Client;
 use baton_recipes_core::job_queue::{Dir, Keys};
@@ -7,7 +7,8 @@ use super::id::JobId;
 use crate::Error;
 use crate::name::check_segment;
 
-/// A read-only handle on a [queue](crate::Queue). It needs no session and writes nothing, so it also works while the store is full.
+/// A handle for inspecting and managing a [queue](crate::Queue). It needs no session, so it can read, cancel and purge jobs while
+/// the store is full.
 #[derive(Clone, Debug)]
 pub struct QueueView {
     pub(super) client: Client,

@@ -9,7 +9,7 @@ use baton_proto::log::{Call, Caller};
 use baton_state_machine::{Remembered, Response};
 use bytes::Bytes;
 use prost::Message;
-use tonic::Request;
+use tonic::{Code, Request, Status};
 
 use super::Coordinator;
 use crate::base::chaos::{Mutant, planted};
@@ -35,6 +35,19 @@ pub(crate) fn part(caller: &Caller, number: usize) -> Cow<'_, Caller> {
         caller.to_mut().retry_id = name.into();
     }
     caller
+}
+
+/// Converts the error of a call of which an earlier write took effect. Any error but a timeout would promise that the call had
+/// no effect.
+pub(crate) fn after_partial_effect(error: RpcError) -> RpcError {
+    use RpcError::{Timeout, TimeoutConnectionLost, TimeoutLeaderFailed};
+    match error {
+        Timeout | TimeoutLeaderFailed | TimeoutConnectionLost | RpcError::PartlyApplied(_) => error,
+        // A retry may resolve these.
+        RpcError::TooManyRequests | RpcError::RateLimited(_) => Timeout,
+        _ if error.wire().0 == Code::Unavailable => Timeout,
+        _ => RpcError::PartlyApplied(Status::from(error).message().into()),
+    }
 }
 
 impl Coordinator {

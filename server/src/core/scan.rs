@@ -238,6 +238,27 @@ pub async fn txn_with(
     )
 }
 
+/// Runs a read-only transaction for internal use, without authorization.
+///
+/// # Errors
+/// A revision is compacted or in the future, or the state store lacks a value.
+pub async fn internal_txn(
+    core: &Core,
+    request: &TxnRequest,
+) -> Result<(TxnResponse, i64), ScanError> {
+    let begin = |state: &State, view: &HistoryView<'_>| state.begin_txn(request, view);
+    let mut ticket = ReadTicket::default();
+    scan!(
+        core,
+        &mut ticket,
+        false,
+        begin,
+        oldest,
+        TxnScan::bytes,
+        FIRST_KEYS
+    )
+}
+
 /// Hashes this member's state up to `revision`, 0 meaning the current one.
 ///
 /// # Errors

@@ -232,6 +232,86 @@ impl Driver for Cli {
             Call::Discard(id) => run(&format!("queue discard * {id}"))
                 .await?
                 .replace(" jobs are gone", ""),
+            call => self.manage(name, call).await?,
+        })
+    }
+}
+
+impl Cli {
+    async fn manage(&self, name: &str, call: Call) -> Reply {
+        let output = async |line: &str| {
+            self.spawn(line, name, &[])
+                .wait_with_output()
+                .await
+                .unwrap()
+        };
+        let run = async |line: &str| reply(&output(line).await);
+        // These commands report their count even if they fail because of a skipped job.
+        let by_id = async |command: &str, field: &str, ids: Vec<String>| {
+            let output = output(&format!("queue {command} * {} -w json", ids.join(" "))).await;
+            let json = text(&output.stdout);
+            assert_eq!(output.status.success(), json.contains(r#""skipped":[]"#));
+            list(fields(&json, field))
+        };
+        let time = |time: Option<Duration>| time.map(|time| format!("{time:?}"));
+        Ok(match call {
+            Call::ReviveAll => run("queue revive *").await?.replace(" jobs are back", ""),
+            Call::DiscardAll => run("queue discard * --all")
+                .await?
+                .replace(" jobs are gone", ""),
+            Call::SetPolicy(new) => {
+                let flags = [
+                    flag("attempts", new.attempts),
+                    flag("backoff", time(new.backoff)),
+                    flag("capacity", new.capacity),
+                    flag("dead-retention", time(new.dead_retention)),
+                    flag("concurrency", new.concurrency),
+                ];
+                let json = run(&format!("queue policy * -w json{}", flags.concat())).await?;
+                let value = |field| list(fields(&json, field));
+                Policy::describe(
+                    value("attempts").parse().ok(),
+                    value("capacity").parse().ok(),
+                )
+            }
+            Call::ResetPolicy => empty(run("queue policy * --reset").await?),
+            Call::Pause => empty(run("queue pause *").await?),
+            Call::Resume => empty(run("queue resume *").await?),
+            Call::QueueStatus => {
+                let json = run("queue list -w json").await?;
+                let mut queues = fields(&json, "name").zip(fields(&json, "paused"));
+                queue_status(queues.find(|it| it.0 == name).map(|it| it.1 == "true"))
+            }
+            Call::Jobs(state) => {
+                let json = run(&format!("queue jobs * --state={state} -w json")).await?;
+                list(fields(&json, "payload").map(base64_text))
+            }
+            Call::Inspect(id) => match run(&format!("queue job * {id} -w json")).await {
+                Err(Error::Other(log)) if log.contains("has no job") => "not found".into(),
+                json => {
+                    let json = json?;
+                    let [payload, state, attempts, error, enqueued] =
+                        ["payload", "state", "attempts", "last_error", "enqueued"]
+                            .map(|it| list(fields(&json, it)));
+                    job_summary(
+                        &base64_text(&payload),
+                        &state,
+                        attempts.parse().unwrap(),
+                        &error,
+                        !enqueued.is_empty(),
+                    )
+                }
+            },
+            Call::Cancel(ids) => by_id("cancel", "cancelled", ids).await,
+            Call::RunNow(ids) => by_id("run-now", "promoted", ids).await,
+            Call::Purge(states) => {
+                let states = flag("state", (!states.is_empty()).then(|| states.join(",")));
+                list(fields(
+                    &run(&format!("queue purge * -w json{states}")).await?,
+                    "purged",
+                ))
+            }
+            other => unreachable!("{other:?} is not a management call"),
         })
     }
 }

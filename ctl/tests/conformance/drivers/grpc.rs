@@ -316,6 +316,97 @@ impl Driver for Grpc {
                     rpc! { self, discard_jobs, DiscardJobsRequest { queue: name, ids: vec![id] } };
                 jobs.discarded.to_string()
             }
+            call => self.manage(name, call).await?,
+        })
+    }
+}
+
+impl Grpc {
+    async fn manage(&self, queue: String, call: Call) -> Reply {
+        let state = |name: &&str| pb::JobState::from_str_name(&name.to_uppercase()).unwrap() as i32;
+        Ok(match call {
+            Call::ReviveAll => rpc! { self, revive_jobs, ReviveJobsRequest { queue, all: true } }
+                .revived
+                .to_string(),
+            Call::DiscardAll => {
+                rpc! { self, discard_jobs, DiscardJobsRequest { queue, all: true } }
+                    .discarded
+                    .to_string()
+            }
+            Call::SetPolicy(new) => {
+                let policy = Some(pb::QueuePolicy {
+                    attempts: new.attempts,
+                    backoff_ms: new.backoff.map(|time| millis(time).into()),
+                    capacity: new.capacity,
+                    dead_retention_ms: new.dead_retention.map(|time| millis(time).into()),
+                    concurrency: new.concurrency,
+                    ..pb::QueuePolicy::default()
+                });
+                let response =
+                    rpc! { self, set_queue_policy, SetQueuePolicyRequest { queue, policy } };
+                let policy = response.policy.unwrap();
+                Policy::describe(policy.attempts, policy.capacity)
+            }
+            Call::ResetPolicy => {
+                empty(rpc! { self, set_queue_policy, SetQueuePolicyRequest { queue, reset: true } })
+            }
+            Call::Pause => empty(rpc! { self, pause_queue, PauseQueueRequest { queue } }),
+            Call::Resume => empty(rpc! { self, resume_queue, ResumeQueueRequest { queue } }),
+            Call::QueueStatus => {
+                let page = rpc! { self, list_queues, ListQueuesRequest { most: 1000 } };
+                queue_status(
+                    page.queues
+                        .iter()
+                        .find(|it| it.queue == queue)
+                        .map(|it| it.paused),
+                )
+            }
+            Call::Jobs(name) => {
+                let (mut after, mut jobs) = (String::new(), Vec::new());
+                loop {
+                    let page = rpc! { self, list_jobs, ListJobsRequest {
+                        queue: queue.clone(), state: state(&name), after, most: 2
+                    } };
+                    jobs.extend(page.jobs.iter().flat_map(|it| &it.job).map(payload));
+                    after = page.next;
+                    if after.is_empty() {
+                        break list(jobs);
+                    }
+                }
+            }
+            Call::Inspect(id) => match self
+                .baton
+                .clone()
+                .get_job(pb::GetJobRequest { queue, id })
+                .await
+            {
+                Err(status) if status.code() == Code::NotFound => "not found".into(),
+                response => {
+                    let info = response?.into_inner();
+                    let (state, job) =
+                        (info.state().as_str_name().to_lowercase(), info.job.unwrap());
+                    job_summary(
+                        &payload(&job),
+                        &state,
+                        job.attempt,
+                        &job.last_error,
+                        job.enqueued_ms > 0,
+                    )
+                }
+            },
+            Call::Cancel(ids) => rpc! { self, cancel_jobs, CancelJobsRequest { queue, ids } }
+                .cancelled
+                .to_string(),
+            Call::RunNow(ids) => rpc! { self, run_jobs_now, RunJobsNowRequest { queue, ids } }
+                .promoted
+                .to_string(),
+            Call::Purge(states) => {
+                let states = states.iter().map(state).collect();
+                rpc! { self, purge_queue, PurgeQueueRequest { queue, states } }
+                    .purged
+                    .to_string()
+            }
+            other => unreachable!("{other:?} is not a management call"),
         })
     }
 }

@@ -222,6 +222,79 @@ impl Driver for Library {
             }
             Call::Revive(id) => queue?.revive([&id.parse().unwrap()]).await?.to_string(),
             Call::Discard(id) => queue?.discard([&id.parse().unwrap()]).await?.to_string(),
+            call => self.manage(name, call).await?,
+        })
+    }
+}
+
+impl Library {
+    async fn manage(&self, name: &str, call: Call) -> Reply {
+        let queue = recipes::QueueView::new(&self.client, name)?;
+        let ids = |ids: Vec<String>| -> Vec<recipes::JobId> {
+            ids.iter().map(|id| id.parse().unwrap()).collect()
+        };
+        let state = |name: &&str| {
+            *recipes::JobState::ALL
+                .iter()
+                .find(|it| it.to_string() == *name)
+                .unwrap()
+        };
+        Ok(match call {
+            Call::ReviveAll => queue.revive_all().await?.to_string(),
+            Call::DiscardAll => queue.discard_all().await?.to_string(),
+            Call::SetPolicy(new) => {
+                let updated = queue.update_policy(|it| {
+                    it.attempts = new.attempts.or(it.attempts);
+                    it.backoff = new.backoff.or(it.backoff);
+                    it.capacity = new.capacity.or(it.capacity);
+                    it.dead_retention = new.dead_retention.or(it.dead_retention);
+                    it.concurrency = new.concurrency.or(it.concurrency);
+                });
+                let policy = updated.await?;
+                Policy::describe(policy.attempts, policy.capacity)
+            }
+            Call::ResetPolicy => empty(queue.update_policy(|it| *it = Default::default()).await?),
+            Call::Pause => empty(queue.pause().await?),
+            Call::Resume => empty(queue.resume().await?),
+            Call::QueueStatus => {
+                let queues = recipes::QueueView::list(&self.client).await?;
+                queue_status(queues.iter().find(|it| it.name == name).map(|it| it.paused))
+            }
+            Call::Jobs(name) => {
+                let (mut query, mut jobs) =
+                    (recipes::JobQuery::new(state(&name)).limit(2), Vec::new());
+                loop {
+                    let page = queue.jobs(query.clone()).await?;
+                    jobs.extend(page.jobs.iter().map(|job| text(&job.payload)));
+                    let Some(next) = page.next else {
+                        break list(jobs);
+                    };
+                    query = query.after(next);
+                }
+            }
+            Call::Inspect(id) => {
+                queue
+                    .job(&id.parse().unwrap())
+                    .await?
+                    .map_or("not found".into(), |job| {
+                        let (state, error) =
+                            (job.state.to_string(), job.last_error.unwrap_or_default());
+                        job_summary(
+                            &text(&job.payload),
+                            &state,
+                            job.attempts,
+                            &error,
+                            job.enqueued.is_some(),
+                        )
+                    })
+            }
+            Call::Cancel(jobs) => queue.cancel(&ids(jobs)).await?.len().to_string(),
+            Call::RunNow(jobs) => queue.run_now(&ids(jobs)).await?.len().to_string(),
+            Call::Purge(states) => queue
+                .purge(&Vec::from_iter(states.iter().map(state)))
+                .await?
+                .to_string(),
+            other => unreachable!("{other:?} is not a management call"),
         })
     }
 }

@@ -35,6 +35,7 @@ pub fn revive(keys: &Keys, id: &str, entry: &KeyValue) -> TxnRequest {
 pub fn discard(keys: &Keys, id: &str, entry: &KeyValue) -> TxnRequest {
     let mut txn = remove(entry);
     txn.success.push(delete(&keys.key(Dir::Body, id)));
+    txn.success.push(delete(&keys.schedule_marker(id)));
     txn
 }
 

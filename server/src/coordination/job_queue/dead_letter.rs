@@ -6,8 +6,9 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive};
 
+use super::manage;
 use super::queue::Queue;
-use crate::coordination::dedup::{part, with_note};
+use crate::coordination::dedup::{after_partial_effect, part, with_note};
 use crate::coordination::{Coordinator, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -50,23 +51,35 @@ impl Queue {
         Ok(dead)
     }
 
-    /// Requeues dead jobs and returns how many.
+    /// Requeues the dead jobs with these ids, or all, and returns how many.
     pub(crate) async fn revive(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         ids: &[String],
+        all: bool,
     ) -> Result<u32, RpcError> {
+        if selects_all(ids, all)? {
+            return manage::revive_all(coordinator, caller, self)
+                .await
+                .map(saturate);
+        }
         self.for_each_dead(coordinator, caller, ids, revive).await
     }
 
-    /// Deletes dead jobs and returns how many.
+    /// Deletes the dead jobs with these ids, or all, and returns how many.
     pub(crate) async fn discard(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         ids: &[String],
+        all: bool,
     ) -> Result<u32, RpcError> {
+        if selects_all(ids, all)? {
+            return manage::discard_all(coordinator, caller, self)
+                .await
+                .map(saturate);
+        }
         self.for_each_dead(coordinator, caller, ids, discard).await
     }
 
@@ -96,11 +109,22 @@ impl Queue {
                 Ok(u32::from(response.succeeded))
             };
             count += match coordinator.deduplicate::<u32>(&caller, one).await {
-                // That error promises that the call had no effect.
-                Err(RpcError::TooManyRequests) if count > 0 => return Err(RpcError::Timeout),
+                Err(error) if count > 0 => return Err(after_partial_effect(error)),
                 changed => changed?,
             };
         }
         Ok(count)
     }
+}
+
+fn selects_all(ids: &[String], all: bool) -> Result<bool, RpcError> {
+    if all && !ids.is_empty() {
+        let why = "`all` cannot be combined with `ids`";
+        return Err(RpcError::InvalidQueueRequest(why.into()));
+    }
+    Ok(all)
+}
+
+fn saturate(count: u64) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
 }

@@ -1,0 +1,154 @@
+//! `batonctl queue cancel`, `run-now` and `purge`, and `revive` and `discard` for all dead jobs.
+
+use std::collections::BTreeSet;
+
+use baton_recipes::{BulkChange, JobId, JobState, QueueCounts};
+use clap::Args;
+
+use super::{job_count, state_parser, view};
+use crate::context::Context;
+use crate::error::{Failure, Result};
+use crate::output::{self, json_line};
+use crate::progress::Progress;
+
+/// Delete jobs in any state
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The worker of a claimed job loses its claim and cannot acknowledge the job. If some jobs do not
+exist, the others are still cancelled and the exit code is 1.")]
+pub struct Cancel {
+    /// Queue name
+    name: String,
+    /// Job IDs
+    #[arg(required = true)]
+    jobs: Vec<JobId>,
+}
+
+/// Make jobs that are delayed or in retry backoff available immediately
+#[derive(Args, Debug)]
+#[command(after_help = "\
+If some jobs are not delayed, the others are still made available and the exit code is 1.")]
+pub struct RunNow {
+    /// Queue name
+    name: String,
+    /// Job IDs
+    #[arg(required = true)]
+    jobs: Vec<JobId>,
+}
+
+/// Permanently delete a queue's jobs, and keep its policy and schedules
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Jobs that are pushed, or change their state, while the command runs are kept.
+
+Examples:
+  batonctl queue purge mails
+  batonctl queue purge mails --state delayed,dead")]
+pub struct Purge {
+    /// Queue name
+    name: String,
+    /// Delete only jobs in these states [default: all except claimed]
+    #[arg(long, value_parser = state_parser(), value_delimiter = ',', ignore_case = true)]
+    state: Vec<JobState>,
+}
+
+impl Cancel {
+    pub(super) async fn run(self, context: &Context) -> Result<()> {
+        let cancelled = view(context, &self.name)?.cancel(&self.jobs).await?;
+        let missing = format!("queue {:?} has no job", self.name);
+        report(context, "cancelled", &self.jobs, &cancelled, &missing)
+    }
+}
+
+impl RunNow {
+    pub(super) async fn run(self, context: &Context) -> Result<()> {
+        let promoted = view(context, &self.name)?.run_now(&self.jobs).await?;
+        let missing = format!("queue {:?} has no delayed job", self.name);
+        report(context, "promoted", &self.jobs, &promoted, &missing)
+    }
+}
+
+/// Prints how many jobs were changed, and fails with the message `missing` if any were skipped.
+fn report(
+    context: &Context,
+    verb: &str,
+    asked: &[JobId],
+    changed: &[JobId],
+    missing: &str,
+) -> Result<()> {
+    let mut seen: BTreeSet<&JobId> = changed.iter().collect();
+    let skipped = asked.iter().filter(|id| seen.insert(id));
+    let skipped: Vec<String> = skipped.map(JobId::to_string).collect();
+    if context.output.is_json() {
+        json_line(|json| {
+            json.object(|json| {
+                json.field(verb).plain(changed.len());
+                json.field("skipped")
+                    .array(&skipped, |json, id| json.text(id));
+            });
+        })?;
+    } else if !changed.is_empty() {
+        output::print(format!("{} {verb}\n", job_count(changed.len() as u64)))?;
+    }
+    match skipped.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::error(format!("{missing} {}", skipped.join(", ")))),
+    }
+}
+
+impl Purge {
+    pub(super) async fn run(self, context: &Context) -> Result<()> {
+        let queue = view(context, &self.name)?;
+        let total = self.selected(queue.counts().await?);
+        let purged = count_with_progress(queue.purge(&self.state), "purged", total).await?;
+        match context.output.is_json() {
+            true => json_line(|json| json.object(|json| json.field("purged").plain(purged))),
+            false => output::print(format!("{} purged\n", job_count(purged))),
+        }
+    }
+
+    fn selected(&self, counts: QueueCounts) -> u64 {
+        let all = [
+            counts.free,
+            counts.taken,
+            counts.delayed,
+            counts.behind,
+            counts.dead,
+        ];
+        let is_selected = |state: &JobState| match self.state[..] {
+            [] => *state != JobState::Claimed,
+            _ => self.state.contains(state),
+        };
+        let selected = JobState::ALL
+            .iter()
+            .zip(all)
+            .filter(|(state, _)| is_selected(state));
+        selected.map(|(_, count)| count).sum()
+    }
+}
+
+/// Requeues all dead jobs and returns how many.
+pub async fn revive_all(context: &Context, name: &str) -> Result<u64> {
+    let queue = view(context, name)?;
+    count_with_progress(queue.revive_all(), "revived", queue.counts().await?.dead).await
+}
+
+/// Deletes all dead jobs and returns how many.
+pub async fn discard_all(context: &Context, name: &str) -> Result<u64> {
+    let queue = view(context, name)?;
+    count_with_progress(queue.discard_all(), "discarded", queue.counts().await?.dead).await
+}
+
+/// Runs a change of about `total` jobs with a progress line, and returns the number of changed jobs.
+async fn count_with_progress(
+    mut change: BulkChange,
+    verb: &'static str,
+    total: u64,
+) -> Result<u64> {
+    let (mut progress, mut count) = (Progress::new(verb, total), 0);
+    while let Some(batch) = change.next_batch().await? {
+        progress.add(batch);
+        count += batch;
+    }
+    Ok(count)
+}

@@ -1,0 +1,107 @@
+//! `batonctl queue extend`: gives one claimed job a new visibility timeout.
+
+use std::time::Duration;
+
+use baton_proto::v1::ExtendJobRequest;
+use baton_proto::v1::baton_client::BatonClient;
+use baton_recipes::{JobId, SessionId};
+use clap::{Args, value_parser};
+use tonic::{Code, Status};
+
+use super::view;
+use crate::commands::timeout::seconds;
+use crate::context::Context;
+use crate::error::{Failure, LOST, Result};
+use crate::go;
+use crate::output::{self, json_line};
+
+/// Give one claimed job a new visibility timeout
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The claim moves to a session of its own and keeps its fencing token. The job is then redelivered
+when the new timeout expires, even if its worker is alive, and not before, even if the worker dies.
+A worker that enforces a timeout itself, such as `batonctl queue pop`, still stops at that timeout.
+
+Exits with code 76 if the job is not claimed.")]
+pub struct Extend {
+    /// Queue name
+    name: String,
+    /// Job ID
+    job: JobId,
+    /// New visibility timeout, counted from now [default: that of the queue's policy, or 30s]
+    #[arg(long, value_name = "TIME", value_parser = time_limit_ms)]
+    time_limit: Option<u32>,
+    /// Extend only the claim with this fencing token [default: the current claim]
+    #[arg(long, value_parser = value_parser!(i64).range(1..))]
+    token: Option<i64>,
+}
+
+fn time_limit_ms(text: &str) -> std::result::Result<u32, String> {
+    let millis = u32::try_from(seconds(text)?.as_millis()).ok();
+    millis
+        .filter(|millis| *millis > 0)
+        .ok_or_else(|| "must be between 1ms and 49 days".to_owned())
+}
+
+impl Extend {
+    pub(super) async fn run(self, context: &Context) -> Result<()> {
+        let queue = view(context, &self.name)?;
+        let fencing_token = match self.token {
+            Some(token) => token,
+            None => {
+                let claim = queue.job(&self.job).await?.and_then(|job| job.claim);
+                claim.ok_or_else(|| self.not_claimed())?.token.revision()
+            }
+        };
+        let request = ExtendJobRequest {
+            queue: self.name.clone(),
+            id: self.job.to_string(),
+            fencing_token,
+            time_limit_ms: self.time_limit.unwrap_or_default(),
+        };
+        let mut baton = BatonClient::new(context.client.raw().await?);
+        let response =
+            tokio::time::timeout(context.flags.command_timeout, baton.extend_job(request));
+        let response = response.await.map_err(|_| {
+            Failure::error("the request timed out: the job may or may not have been extended")
+        })?;
+        let response = response
+            .map_err(|status| self.failure(&status))?
+            .into_inner();
+        if context.output.is_json() {
+            return json_line(|json| {
+                json.object(|json| {
+                    json.field("session")
+                        .text(&SessionId::from_lease(response.session).to_string());
+                    json.field("safe_ms").plain(response.safe_ms);
+                });
+            });
+        }
+        let safe = go::duration(Duration::from_millis(response.safe_ms.into()));
+        output::print(format!(
+            "Job {} will not be redelivered for {safe}\n",
+            self.job
+        ))
+    }
+
+    fn not_claimed(&self) -> Failure {
+        let token = self.token.map(|token| format!(" with token {token}"));
+        let (job, name, token) = (&self.job, &self.name, token.unwrap_or_default());
+        Failure::new(
+            LOST,
+            format!("job {job} of queue {name:?} is not claimed{token}"),
+        )
+    }
+
+    fn failure(&self, status: &Status) -> Failure {
+        match status.code() {
+            Code::FailedPrecondition if status.message().contains("fencing token") => {
+                self.not_claimed()
+            }
+            Code::Unimplemented => Failure::error(
+                "the server cannot extend jobs: it is etcd or an older release of Baton",
+            ),
+            _ => Failure::error(status.message()),
+        }
+    }
+}

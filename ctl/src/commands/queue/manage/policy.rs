@@ -1,0 +1,179 @@
+//! `batonctl queue policy`: shows and changes the policy that is stored with a queue.
+
+use std::time::Duration;
+
+use baton_recipes::QueuePolicy;
+use clap::{Args, ValueEnum, value_parser};
+
+use super::view;
+use crate::commands::timeout::seconds;
+use crate::context::Context;
+use crate::error::Result;
+use crate::go;
+use crate::output::Value;
+use crate::output::{Column, json_line, table_or_columns};
+
+/// Show or change a queue's retry, timeout, capacity, retention and concurrency settings
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The policy is stored with the queue and applies to all producers and workers, and to jobs that are
+already queued. Settings that are not named keep their value. A worker's own options override the
+policy; of two capacities, the lower applies.
+
+Examples:
+  batonctl queue policy mails
+  batonctl queue policy mails --attempts 5 --time-limit 2m --dead-retention 14d
+  batonctl queue policy mails --unset capacity,concurrency")]
+pub struct Policy {
+    /// Queue name
+    name: String,
+    #[command(flatten)]
+    changes: Changes,
+}
+
+#[derive(Args, Debug, Default, PartialEq)]
+struct Changes {
+    /// Maximum attempts per job, after which the job is dead-lettered
+    #[arg(long, value_name = "NUMBER", alias = "max-attempts")]
+    attempts: Option<u32>,
+    /// Retry backoff after the first attempt, which doubles with each further attempt
+    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    backoff: Option<Duration>,
+    /// Maximum retry backoff
+    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    backoff_max: Option<Duration>,
+    /// Random variation of the backoff in either direction
+    #[arg(long, value_name = "PERCENT", value_parser = value_parser!(u32).range(..=100))]
+    jitter: Option<u32>,
+    /// Visibility timeout: how long a worker may hold a job without extending its claim
+    #[arg(long, value_name = "TIME", value_parser = seconds_or_days, alias = "visibility-timeout")]
+    time_limit: Option<Duration>,
+    /// Maximum number of jobs, not counting dead-lettered ones
+    #[arg(long, value_name = "NUMBER")]
+    capacity: Option<u64>,
+    /// How long a dead-lettered job is kept
+    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    dead_retention: Option<Duration>,
+    /// Maximum number of jobs that all workers together hold at the same time
+    #[arg(long, value_name = "NUMBER")]
+    concurrency: Option<u32>,
+    /// Restore these settings to their default
+    #[arg(
+        long,
+        value_name = "SETTING",
+        value_delimiter = ',',
+        ignore_case = true
+    )]
+    unset: Vec<Setting>,
+    /// Restore all settings to their default before applying the others
+    #[arg(long)]
+    reset: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Setting {
+    Attempts,
+    Backoff,
+    BackoffMax,
+    Jitter,
+    TimeLimit,
+    Capacity,
+    DeadRetention,
+    Concurrency,
+}
+
+/// Like [`seconds`], but also accepts whole days, such as `14d`.
+fn seconds_or_days(text: &str) -> std::result::Result<Duration, String> {
+    match text.strip_suffix('d').and_then(|days| days.parse().ok()) {
+        Some(days) => Ok(Duration::from_secs(24 * 3600) * days),
+        None => seconds(text),
+    }
+}
+
+impl Policy {
+    pub(super) async fn run(self, context: &Context) -> Result<()> {
+        let queue = view(context, &self.name)?;
+        let policy = match self.changes == Changes::default() {
+            true => queue.policy().await?,
+            false => queue.update_policy(|it| self.changes.apply(it)).await?,
+        };
+        if context.output.is_json() {
+            return json_line(|json| write_json(json, &policy));
+        }
+        let columns = ["SETTING", "VALUE"].map(Column::Text);
+        table_or_columns(&context.output, &columns, rows(&policy))
+    }
+}
+
+impl Changes {
+    fn apply(&self, policy: &mut QueuePolicy) {
+        macro_rules! apply {
+            ($($setting:ident: $field:ident = $flag:ident),*) => {$(
+                let is_unset = self.reset || self.unset.contains(&Setting::$setting);
+                policy.$field = self.$flag.or(policy.$field.filter(|_| !is_unset));
+            )*};
+        }
+        apply! {
+            Attempts: attempts = attempts,
+            Backoff: backoff = backoff,
+            BackoffMax: backoff_max = backoff_max,
+            Jitter: jitter_percent = jitter,
+            TimeLimit: time_limit = time_limit,
+            Capacity: capacity = capacity,
+            DeadRetention: dead_retention = dead_retention,
+            Concurrency: concurrency = concurrency
+        }
+    }
+}
+
+fn rows(policy: &QueuePolicy) -> Vec<Vec<String>> {
+    let number = |number: Option<u32>| number.map(|number| number.to_string());
+    let time = |time: Option<Duration>| time.map(go::duration);
+    let rows = [
+        ("attempts", number(policy.attempts), "unlimited"),
+        ("backoff", time(policy.backoff), "1s"),
+        ("backoff-max", time(policy.backoff_max), "10m0s"),
+        (
+            "jitter",
+            policy.jitter_percent.map(|it| format!("{it}%")),
+            "25%",
+        ),
+        ("time-limit", time(policy.time_limit), "set by the worker"),
+        (
+            "capacity",
+            policy.capacity.map(|it| it.to_string()),
+            "unlimited",
+        ),
+        ("dead-retention", time(policy.dead_retention), "forever"),
+        ("concurrency", number(policy.concurrency), "unlimited"),
+    ];
+    let row = |(name, value, default): (&str, Option<String>, &str)| {
+        vec![
+            name.to_owned(),
+            value.unwrap_or_else(|| format!("{default} (default)")),
+        ]
+    };
+    rows.map(row).into()
+}
+
+/// Writes the settings that are stored, with the field names of `baton.v1`.
+pub(super) fn write_json(json: Value<'_>, policy: &QueuePolicy) {
+    let millis = |time: Option<Duration>| time.map(|time| time.as_millis());
+    let fields = [
+        ("attempts", policy.attempts.map(u128::from)),
+        ("backoff_ms", millis(policy.backoff)),
+        ("backoff_max_ms", millis(policy.backoff_max)),
+        ("jitter_percent", policy.jitter_percent.map(u128::from)),
+        ("time_limit_ms", millis(policy.time_limit)),
+        ("capacity", policy.capacity.map(u128::from)),
+        ("dead_retention_ms", millis(policy.dead_retention)),
+        ("concurrency", policy.concurrency.map(u128::from)),
+    ];
+    json.object(|json| {
+        for (name, value) in fields {
+            if let Some(value) = value {
+                json.field(name).plain(value);
+            }
+        }
+    });
+}

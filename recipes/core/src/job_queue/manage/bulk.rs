@@ -1,0 +1,156 @@
+//! Purging jobs, and reviving all dead jobs.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
+use baton_proto::v1::JobState;
+
+use super::entry::{Entry, sort_for_removal};
+use super::reader::{Reader, key_only, read_each};
+use super::remove::{removals, take_batch};
+use super::walk::{DeliveryOrder, Walk};
+use crate::job_queue::{Dir, Keys, revive};
+use crate::txn::{nested, response, when};
+
+/// Jobs per read.
+const PAGE_JOBS: usize = 480;
+
+/// Maximum jobs per transaction. Each has up to 12 conditions and operations, and Baton allows 1024 in all by default.
+const BATCH_JOBS: usize = 80;
+
+/// A change of all jobs in some states. The executor runs each [`next`](Self::next) transaction and [records](Self::record) its
+/// response.
+///
+/// Only jobs that entered their state by a given revision are changed, so the operation ends however fast new jobs arrive.
+#[derive(Debug)]
+pub struct Bulk {
+    keys: Keys,
+    revives: bool,
+    walks: VecDeque<Walk>,
+    page: Vec<Entry>,
+    /// The first walk as it was before `page`.
+    page_start: Option<Walk>,
+    /// Whether a removal from this page lost a race, in which case the page is read again.
+    has_conflict: bool,
+}
+
+impl Bulk {
+    /// Returns the store's current revision, for `until`.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn revision<R: Reader>(reader: &R, keys: &Keys) -> Result<i64, R::Error> {
+        let reads = read_each(reader, vec![[key_only(keys.paused())]]).await?;
+        Ok(reads[0][0].revision)
+    }
+
+    /// Deletes the jobs in `states`, or all unclaimed jobs if `states` is empty.
+    pub fn purge(keys: Keys, states: &[JobState], until: i64) -> Self {
+        let selects = |state| match states {
+            [] => state != JobState::Claimed,
+            _ => states.contains(&state),
+        };
+        let (available, claimed) = (selects(JobState::Available), selects(JobState::Claimed));
+        // Blocked jobs go first, or else removing their predecessors would make them available.
+        let dirs = [
+            (Dir::Group, selects(JobState::Blocked)),
+            (Dir::Later, selects(JobState::Delayed)),
+            (Dir::Item, available),
+            (Dir::Job, available),
+            (Dir::Claim, claimed && !available),
+            (Dir::Dead, selects(JobState::Dead)),
+        ];
+        let walks = dirs.into_iter().filter(|(_, is_selected)| *is_selected);
+        let walks = walks.map(|(dir, _)| {
+            let skips_claimed = !claimed && matches!(dir, Dir::Item | Dir::Job);
+            Walk::by_key(&keys, dir, "", until).skip_claimed(skips_claimed)
+        });
+        let walks = walks.collect();
+        Self::new(keys, false, walks)
+    }
+
+    /// Requeues the dead jobs of each priority in the order in which they died. Skips those whose deduplication key is in use.
+    pub fn revive(keys: Keys, until: i64) -> Self {
+        let walk = Walk::by_delivery(DeliveryOrder::new(&[Dir::Dead], until));
+        Self::new(keys, true, [walk].into())
+    }
+
+    fn new(keys: Keys, revives: bool, walks: VecDeque<Walk>) -> Self {
+        Self {
+            keys,
+            revives,
+            walks,
+            page: Vec::new(),
+            page_start: None,
+            has_conflict: false,
+        }
+    }
+
+    /// Returns the next transaction, or `None` at the end. Each job has its own conditions, so the transaction is idempotent.
+    ///
+    /// # Errors
+    /// A read failed.
+    pub async fn next<R: Reader>(&mut self, reader: &R) -> Result<Option<TxnRequest>, R::Error> {
+        while self.page.is_empty() {
+            let Some(walk) = self.walks.front_mut() else {
+                return Ok(None);
+            };
+            match self.page_start.clone() {
+                Some(start) if std::mem::take(&mut self.has_conflict) => *walk = start,
+                _ => self.page_start = Some(walk.clone()),
+            }
+            match walk.next(reader, &self.keys, PAGE_JOBS).await? {
+                Some(page) => self.page = page,
+                None => drop(self.walks.pop_front()),
+            }
+            sort_for_removal(&mut self.page);
+        }
+        let txns = match self.revives {
+            true => self.revivals(),
+            false => {
+                let batch = take_batch(&mut self.page, BATCH_JOBS);
+                removals(reader, &self.keys, &batch).await?
+            }
+        };
+        Ok(Some(when(
+            Vec::new(),
+            txns.into_iter().map(nested).collect(),
+        )))
+    }
+
+    /// Records the response to the last transaction, and returns the number of jobs that it changed.
+    pub fn record(&mut self, response: &TxnResponse) -> u64 {
+        let jobs = response.responses.len();
+        let is_changed =
+            |at: &usize| response::nested(response, *at).is_some_and(|job| job.succeeded);
+        let changed = (0..jobs).filter(is_changed).count();
+        self.has_conflict |= changed < jobs && !self.revives;
+        changed as u64
+    }
+
+    /// The conditions of a transaction see only the state before it, so a batch ends before it repeats a group or a
+    /// deduplication key.
+    fn revivals(&mut self) -> Vec<TxnRequest> {
+        let (mut groups, mut dedup_keys) = (BTreeSet::new(), BTreeSet::new());
+        let is_independent = |Entry { metadata, .. }: &&Entry| {
+            metadata
+                .group
+                .clone()
+                .is_none_or(|group| groups.insert(group))
+                && metadata
+                    .key
+                    .clone()
+                    .is_none_or(|key| dedup_keys.insert(key))
+        };
+        let independent = self
+            .page
+            .iter()
+            .take(BATCH_JOBS)
+            .take_while(is_independent)
+            .count();
+        let batch = take_batch(&mut self.page, independent).into_iter();
+        batch
+            .map(|job| revive(&self.keys, &job.id, &job.pair))
+            .collect()
+    }
+}

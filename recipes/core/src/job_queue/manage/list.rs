@@ -1,0 +1,191 @@
+//! Listing and inspecting jobs without claiming them.
+
+use baton_proto::etcdserverpb::RangeRequest;
+use baton_proto::v1::{self as pb, JobState};
+use bytes::Bytes;
+use prost::Message;
+
+use super::entry::Entry;
+use super::locate::locate;
+use super::reader::{Read, Reader, key_only, read_each, with_value};
+use super::walk::{DeliveryOrder, Walk};
+use super::{ManageError, check_id, page_size};
+use crate::job_queue::{Candidate, Dir, HeldJob, Keys, id};
+
+/// Maximum size of a page with more than one job. gRPC clients accept 4 MiB by default.
+const PAGE_BYTES: usize = 3 << 20;
+
+/// Maximum number of jobs whose payloads are read at once.
+const READ_JOBS: usize = 25;
+
+/// Returns a job in any state, or `None` if the queue has no such job.
+///
+/// # Errors
+/// The id is malformed, or a read failed.
+pub async fn job<R: Reader>(
+    reader: &R,
+    keys: &Keys,
+    id: &str,
+) -> Result<Option<pb::JobInfo>, R::Error> {
+    check_id(id).map_err(R::error)?;
+    loop {
+        let entries = locate(reader, keys, vec![id.to_owned()]).await?;
+        match describe(reader, keys, &entries, true).await?.pop() {
+            // The job has just changed its state.
+            Some(None) => {}
+            found => return Ok(found.flatten()),
+        }
+    }
+}
+
+/// Returns one page of the jobs in a state. A job that stays in that state appears on exactly one page.
+///
+/// # Errors
+/// The state or the cursor is invalid, or a read failed.
+pub async fn jobs<R: Reader>(
+    reader: &R,
+    keys: &Keys,
+    request: &pb::ListJobsRequest,
+) -> Result<pb::ListJobsResponse, R::Error> {
+    let state = match JobState::try_from(request.state) {
+        Ok(JobState::Unspecified) => JobState::Available,
+        Ok(state) => state,
+        Err(_) => return Err(R::error(ManageError::InvalidState(request.state))),
+    };
+    let invalid_cursor = || R::error(ManageError::InvalidCursor(request.after.clone()));
+    let mut walk = resume(keys, state, &request.after).ok_or_else(invalid_cursor)?;
+    let most = page_size(request.most);
+    let mut page = pb::ListJobsResponse::default();
+    let (mut bytes, mut largest) = (0, 0);
+    // The page ends at the first job that does not fit, so the last page has no cursor.
+    while let Some(entries) = walk.next(reader, keys, most.max(READ_JOBS) + 1).await? {
+        let mut entries = &entries[..];
+        while !entries.is_empty() {
+            // Sizes are unknown until the payloads are read, so estimate them from the page so far.
+            let room = PAGE_BYTES.checked_div(largest).unwrap_or(1);
+            let (batch, rest) = entries.split_at(room.clamp(1, READ_JOBS).min(entries.len()));
+            entries = rest;
+            let jobs = describe(reader, keys, batch, !request.without_content).await?;
+            for (entry, job) in batch.iter().zip(jobs) {
+                let Some(job) = job.filter(|job| job.state() == state) else {
+                    continue;
+                };
+                bytes += job.encoded_len();
+                largest = largest.max(job.encoded_len());
+                if page.jobs.len() == most || (bytes > PAGE_BYTES && !page.jobs.is_empty()) {
+                    return Ok(page);
+                }
+                page.jobs.push(job);
+                page.next = cursor(keys, state, entry);
+            }
+        }
+    }
+    page.next.clear();
+    Ok(page)
+}
+
+/// Returns the cursor after a job: `<state>:<position>`.
+fn cursor(keys: &Keys, state: JobState, entry: &Entry) -> String {
+    let tail = keys.tail(entry.dir, &entry.pair.key).unwrap_or_default();
+    let (name, tail) = (state.as_str_name(), String::from_utf8_lossy(tail));
+    match state {
+        JobState::Available => format!("{name}:{}:{tail}", entry.pair.create_revision),
+        _ => format!("{name}:{tail}"),
+    }
+}
+
+/// Returns the walk that continues after `cursor`, or `None` if the cursor is invalid.
+fn resume(keys: &Keys, state: JobState, cursor: &str) -> Option<Walk> {
+    let position = match cursor {
+        "" => "",
+        _ => cursor
+            .strip_prefix(state.as_str_name())?
+            .strip_prefix(':')?,
+    };
+    let dir = match state {
+        JobState::Claimed => Dir::Claim,
+        JobState::Delayed => Dir::Later,
+        JobState::Blocked => Dir::Group,
+        JobState::Dead => Dir::Dead,
+        JobState::Available | JobState::Unspecified => {
+            let mut order = DeliveryOrder::new(&Candidate::DIRS, 0);
+            if !cursor.is_empty() {
+                let (revision, id) = position.split_once(':')?;
+                order.priority = Some(id::priority(id)?);
+                order.after = (revision.parse().ok()?, id.to_owned().into());
+            }
+            return Some(Walk::by_delivery(order).skip_claimed(true));
+        }
+    };
+    Some(Walk::by_key(keys, dir, position, 0))
+}
+
+/// Reads the other keys of each job. The result is `None` for a job whose entry is gone.
+async fn describe<R: Reader>(
+    reader: &R,
+    keys: &Keys,
+    entries: &[Entry],
+    with_payload: bool,
+) -> Result<Vec<Option<pb::JobInfo>>, R::Error> {
+    let ranges = entries.iter().map(|entry| {
+        let key = |dir| keys.key(dir, &entry.id);
+        let payload = RangeRequest {
+            keys_only: !with_payload,
+            ..with_value(key(if entry.dir == Dir::Job {
+                Dir::Job
+            } else {
+                Dir::Body
+            }))
+        };
+        let own = key_only(entry.pair.key.clone());
+        [
+            own,
+            payload,
+            with_value(key(Dir::Claim)),
+            key_only(key(Dir::Attempt)),
+        ]
+    });
+    let reads = read_each(reader, ranges.collect()).await?;
+    let jobs = entries.iter().zip(reads);
+    Ok(jobs
+        .map(|(entry, reads)| job_info(keys, entry, reads, with_payload))
+        .collect())
+}
+
+fn job_info(
+    keys: &Keys,
+    entry: &Entry,
+    reads: [Read; 4],
+    with_payload: bool,
+) -> Option<pb::JobInfo> {
+    let [own, payload, claim, attempt] = reads.map(|mut read| read.range.kvs.pop());
+    own.filter(|own| own.create_revision == entry.pair.create_revision)?;
+    let (id, metadata) = (&entry.id, &entry.metadata);
+    let payload = payload.map_or_else(Bytes::new, |pair| pair.value);
+    let mut job = metadata.clone().into_proto(id.clone(), payload);
+    job.content = job.content.filter(|_| with_payload);
+    let state = match entry.dir {
+        Dir::Later => JobState::Delayed,
+        Dir::Group if claim.is_none() => JobState::Blocked,
+        Dir::Dead => JobState::Dead,
+        _ if claim.is_some() => JobState::Claimed,
+        _ => JobState::Available,
+    };
+    // Without a claim, this describes the next attempt, which has not started.
+    let token = claim
+        .as_ref()
+        .map_or(i64::MAX, |claim| claim.create_revision);
+    let held = HeldJob::new(id.clone(), token, None, metadata.clone(), attempt.as_ref());
+    job.attempt = held.attempt - u32::from(claim.is_none());
+    let claim = claim.unwrap_or_default();
+    job.fencing_token = claim.create_revision;
+    Some(pb::JobInfo {
+        job: Some(job),
+        state: state.into(),
+        priority: id::priority(id).unwrap_or_default(),
+        due_ms: keys.parse_later(&entry.pair.key).map_or(0, |(due, _)| due),
+        died_ms: metadata.died.unwrap_or_default(),
+        worker: String::from_utf8_lossy(&claim.value).into_owned(),
+        session: claim.lease,
+    })
+}

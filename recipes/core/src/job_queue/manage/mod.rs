@@ -1,0 +1,61 @@
+//! Queue management: listing queues and jobs, policies, pausing, cancelling and purging.
+//!
+//! An operation reads through a [`Reader`] in short steps and returns guarded transactions, which the server or the library
+//! executes. It uses only etcd's API.
+
+mod bulk;
+mod by_id;
+mod entry;
+mod list;
+mod locate;
+mod queues;
+mod reader;
+mod remove;
+mod retention;
+mod walk;
+
+pub use bulk::Bulk;
+pub use by_id::{Action, Batch, ById};
+pub use list::{job, jobs};
+pub use queues::{Names, info, next_queue, pause, resume, set_policy, stored_policy};
+pub use reader::Reader;
+pub use retention::Expiry;
+
+use super::id;
+
+/// Why a management operation failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ManageError {
+    /// A job id is malformed.
+    #[error("invalid job ID {0:?}: expected an ID such as \"01000/694d7b1c\"")]
+    InvalidId(String),
+    /// A job state is unspecified or unknown.
+    #[error("invalid job state {0}: expected AVAILABLE, CLAIMED, DELAYED, BLOCKED or DEAD")]
+    InvalidState(i32),
+    /// A pagination cursor is malformed, or belongs to another listing.
+    #[error("invalid cursor {0:?}: pass the cursor of the previous page of the same listing")]
+    InvalidCursor(String),
+    /// A payload belongs to no job.
+    #[error(
+        "cannot find the job of the key {payload:?}: retry, or delete the key if the queue was edited by hand"
+    )]
+    NoEntry {
+        /// The payload's key.
+        payload: String,
+    },
+}
+
+/// Returns the size of a page for which the caller asked for `most` items. 0 selects the default.
+pub fn page_size(most: u32) -> usize {
+    match most {
+        0 => 100,
+        most => most.min(1000) as usize,
+    }
+}
+
+fn check_id(id: &str) -> Result<(), ManageError> {
+    match id::is_valid(id) {
+        true => Ok(()),
+        false => Err(ManageError::InvalidId(id.to_owned())),
+    }
+}

@@ -1,0 +1,79 @@
+//! The interface through which management operations read the store.
+
+use baton_proto::etcdserverpb::response_op::Response;
+use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use bytes::Bytes;
+
+use super::ManageError;
+use crate::txn::{range, when};
+
+/// Maximum number of ranges in one read. A server allows 128 operations by default.
+const RANGES_MAX: usize = 120;
+
+/// Read access to the store. Successive reads must not go back in time.
+pub trait Reader: Sync {
+    /// The executor's error type.
+    type Error: Send;
+
+    /// Runs a read-only transaction, and returns its response and the revision that it read.
+    fn read(
+        &self,
+        txn: TxnRequest,
+    ) -> impl Future<Output = Result<(TxnResponse, i64), Self::Error>> + Send;
+
+    /// Converts an error of the operation itself.
+    fn error(error: ManageError) -> Self::Error;
+}
+
+/// The result of one range, and the revision at which it was read.
+#[derive(Debug, Default)]
+pub(super) struct Read {
+    pub range: RangeResponse,
+    pub revision: i64,
+}
+
+/// Reads `N` ranges for each item. The ranges of one item are read at the same revision.
+pub(super) async fn read_each<R: Reader, const N: usize>(
+    reader: &R,
+    items: Vec<[RangeRequest; N]>,
+) -> Result<Vec<[Read; N]>, R::Error> {
+    let mut results = Vec::with_capacity(items.len());
+    for items in items.chunks(RANGES_MAX / N) {
+        let ops = items.iter().flatten().cloned().map(range).collect();
+        let (response, revision) = reader.read(when(Vec::new(), ops)).await?;
+        let mut responses = response.responses.into_iter();
+        let mut next = |_| match responses.next().and_then(|op| op.response) {
+            Some(Response::ResponseRange(range)) => Read { range, revision },
+            _ => Read::default(),
+        };
+        results.extend(items.iter().map(|_| std::array::from_fn(&mut next)));
+    }
+    Ok(results)
+}
+
+pub(super) async fn read_one<R: Reader>(
+    reader: &R,
+    request: RangeRequest,
+) -> Result<RangeResponse, R::Error> {
+    let [read] = read_each(reader, vec![[request]]).await?.remove(0);
+    Ok(read.range)
+}
+
+pub(super) fn with_value(key: Bytes) -> RangeRequest {
+    RangeRequest {
+        key,
+        ..RangeRequest::default()
+    }
+}
+
+pub(super) fn key_only(key: Bytes) -> RangeRequest {
+    RangeRequest {
+        keys_only: true,
+        ..with_value(key)
+    }
+}
+
+/// Returns the smallest key that is greater than `key`.
+pub(super) fn key_after(key: &[u8]) -> Bytes {
+    [key, b"\0"].concat().into()
+}

@@ -1,0 +1,103 @@
+//! Removing a job in any state, without an acknowledgement.
+
+use std::collections::BTreeSet;
+
+use baton_proto::etcdserverpb::compare::CompareResult;
+use baton_proto::etcdserverpb::{Compare, TxnRequest};
+
+use super::entry::{Entry, exists};
+use super::reader::{Read, Reader, read_each};
+use crate::job_queue::{Dir, Keys, discard};
+use crate::txn::{delete, if_created, over, put, when};
+
+/// Approximate maximum size of the keys and metadata that one transaction handles.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Takes up to `most` jobs for one transaction from the front of `entries`.
+///
+/// Removing the head of a group writes its successor, so a head shares a transaction neither with blocked jobs nor with a job
+/// that was the head of the same group at another time.
+pub(super) fn take_batch(entries: &mut Vec<Entry>, most: usize) -> Vec<Entry> {
+    let is_blocked = |entry: &Entry| entry.dir == Dir::Group;
+    let (mut len, mut bytes, mut groups) = (0, 0, BTreeSet::new());
+    for entry in entries.iter().take(most) {
+        let is_repeated = headed_group(entry).is_some_and(|group| !groups.insert(group));
+        if is_repeated || bytes > BATCH_BYTES || is_blocked(entry) != is_blocked(&entries[0]) {
+            break;
+        }
+        len += 1;
+        bytes += 8 * entry.pair.key.len() + 2 * entry.pair.value.len();
+    }
+    entries.drain(..len).collect()
+}
+
+/// Returns, for each job, the transaction that deletes all of its keys and unblocks its group. Deleting the claim fences out the
+/// job's worker.
+pub(super) async fn removals<R: Reader>(
+    reader: &R,
+    keys: &Keys,
+    entries: &[Entry],
+) -> Result<Vec<TxnRequest>, R::Error> {
+    let groups = entries.iter().filter_map(headed_group);
+    let ranges = groups.map(|group| [keys.members(group, 2)]);
+    let mut groups = read_each(reader, ranges.collect()).await?.into_iter();
+    let removal = |entry: &Entry| {
+        let mut txn = removal(keys, entry);
+        if let Some(group) = headed_group(entry)
+            && let Some([members]) = groups.next()
+        {
+            leave_group(&mut txn, keys, group, &entry.id, members);
+        }
+        txn
+    };
+    Ok(entries.iter().map(removal).collect())
+}
+
+/// The group that the job blocks, if any.
+fn headed_group(entry: &Entry) -> Option<&str> {
+    let group = entry.metadata.group.as_deref();
+    group.filter(|_| matches!(entry.dir, Dir::Item | Dir::Later))
+}
+
+fn removal(keys: &Keys, entry: &Entry) -> TxnRequest {
+    let id = &entry.id;
+    if entry.dir == Dir::Dead {
+        return discard(keys, id, &entry.pair);
+    }
+    let dirs: &[Dir] = match entry.dir {
+        Dir::Job => &[Dir::Claim, Dir::Attempt],
+        Dir::Item => &[Dir::Claim, Dir::Attempt, Dir::Body],
+        _ => &[Dir::Body],
+    };
+    let mut deleted = vec![entry.pair.key.clone(), keys.schedule_marker(id)];
+    deleted.extend(dirs.iter().map(|dir| keys.key(*dir, id)));
+    deleted.extend(
+        entry
+            .metadata
+            .key
+            .iter()
+            .map(|key| keys.key(Dir::Dedup, key)),
+    );
+    when(entry.unchanged(), deleted.iter().map(delete).collect())
+}
+
+/// Adds the removal of a group's head, given the group's two oldest members.
+fn leave_group(txn: &mut TxnRequest, keys: &Keys, group: &str, id: &str, members: Read) {
+    let own = keys.member(group, id);
+    txn.success.push(delete(&own));
+    let next = members.range.kvs.into_iter().find(|pair| pair.key != own);
+    match next.and_then(|pair| Entry::parse(keys, pair)) {
+        Some(next) => {
+            txn.compare.push(exists(&next.pair));
+            let item = keys.key(Dir::Item, &next.id);
+            txn.success.push(put(&item, next.pair.value, 0));
+        }
+        None => {
+            let all = keys.members(group, 0);
+            txn.compare.push(Compare {
+                result: CompareResult::Less.into(),
+                ..over(if_created(&all.key, members.revision + 1), all.range_end)
+            });
+        }
+    }
+}

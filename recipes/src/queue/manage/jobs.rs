@@ -1,0 +1,187 @@
+//! Listing and inspecting jobs without claiming them.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use baton_client::v1::{self as pb, job::Content};
+use baton_recipes_core::job_queue::{Dir, Keys, manage};
+use bytes::Bytes;
+
+use crate::queue::view::job_id;
+use crate::queue::{ClaimInfo, JobId, QueueView};
+use crate::wall_clock::system_time;
+use crate::{Error, SessionId, Token};
+
+/// The state of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum JobState {
+    /// Ready to be claimed.
+    Available,
+    /// Claimed by a worker.
+    Claimed,
+    /// Pushed with a delay, or in retry backoff.
+    Delayed,
+    /// Blocked by an earlier job of its group.
+    Blocked,
+    /// In the dead-letter queue.
+    Dead,
+}
+
+impl JobState {
+    /// All states.
+    pub const ALL: &[Self] = &[
+        Self::Available,
+        Self::Claimed,
+        Self::Delayed,
+        Self::Blocked,
+        Self::Dead,
+    ];
+
+    pub(super) fn to_proto(self) -> pb::JobState {
+        match self {
+            Self::Available => pb::JobState::Available,
+            Self::Claimed => pb::JobState::Claimed,
+            Self::Delayed => pb::JobState::Delayed,
+            Self::Blocked => pb::JobState::Blocked,
+            Self::Dead => pb::JobState::Dead,
+        }
+    }
+}
+
+/// Formats the state in lower case, such as `available`.
+impl fmt::Display for JobState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.to_proto().as_str_name().to_lowercase())
+    }
+}
+
+/// A job and its state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobInfo {
+    /// The job's id, which includes its priority.
+    pub id: JobId,
+    /// The job's state.
+    pub state: JobState,
+    /// The payload; empty in a listing [without payloads](JobQuery::without_payloads).
+    pub payload: Bytes,
+    /// When the job was pushed; `None` if its producer did not record the time.
+    pub enqueued: Option<SystemTime>,
+    /// The number of attempts that have started.
+    pub attempts: u32,
+    /// Why the last failed attempt failed.
+    pub last_error: Option<String>,
+    /// The job's [group](crate::NewJob::group).
+    pub group: Option<String>,
+    /// The job's [deduplication key](crate::NewJob::key).
+    pub key: Option<String>,
+    /// When a delayed job becomes available.
+    pub due: Option<SystemTime>,
+    /// When a dead job was dead-lettered.
+    pub died: Option<SystemTime>,
+    /// The claim on a claimed job.
+    pub claim: Option<ClaimInfo>,
+}
+
+impl JobInfo {
+    fn from_proto(keys: &Keys, info: pb::JobInfo) -> Result<Self, Error> {
+        let mut states = JobState::ALL.iter().copied();
+        let state = states.find(|state| state.to_proto() == info.state());
+        let job = info.job.unwrap_or_default();
+        let id = job_id(keys, &keys.key(Dir::Job, &job.id))?;
+        let time = |ms: u64| (ms > 0).then(|| system_time(Duration::from_millis(ms)));
+        let text = |text: String| Some(text).filter(|text| !text.is_empty());
+        Ok(Self {
+            state: state.expect("a described job has a state"),
+            payload: match job.content {
+                Some(Content::Text(text)) => text.into(),
+                Some(Content::Data(data)) => data,
+                None => Bytes::new(),
+            },
+            enqueued: time(job.enqueued_ms),
+            attempts: job.attempt,
+            last_error: text(job.last_error),
+            group: text(job.group),
+            key: text(job.key),
+            due: time(info.due_ms),
+            died: time(info.died_ms),
+            claim: Token::from_revision(job.fencing_token).map(|token| ClaimInfo {
+                job: id.clone(),
+                session: SessionId::from_lease(info.session),
+                token,
+                label: info.worker,
+            }),
+            id,
+        })
+    }
+}
+
+/// Selects a page for [`QueueView::jobs`].
+#[derive(Clone, Debug, PartialEq)]
+#[must_use]
+pub struct JobQuery(pb::ListJobsRequest);
+
+impl JobQuery {
+    /// Selects the first 100 jobs in `state`. Available jobs are listed in delivery order, and delayed jobs by due time.
+    pub fn new(state: JobState) -> Self {
+        Self(pb::ListJobsRequest {
+            state: state.to_proto().into(),
+            ..pb::ListJobsRequest::default()
+        })
+    }
+
+    /// Continues after the page that returned this [cursor](JobPage::next).
+    pub fn after(mut self, cursor: impl Into<String>) -> Self {
+        self.0.after = cursor.into();
+        self
+    }
+
+    /// Sets the maximum number of jobs per page, from 1 to 1000. A page with large payloads has fewer.
+    pub fn limit(mut self, limit: u32) -> Self {
+        self.0.most = limit.max(1);
+        self
+    }
+
+    /// Omits the payloads.
+    pub fn without_payloads(mut self) -> Self {
+        self.0.without_content = true;
+        self
+    }
+}
+
+/// One page of jobs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobPage {
+    /// The jobs.
+    pub jobs: Vec<JobInfo>,
+    /// The cursor for [`JobQuery::after`]; `None` on the last page.
+    pub next: Option<String>,
+}
+
+impl QueueView {
+    /// Lists one page of the jobs in a state. A job that stays in that state appears on exactly one page.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the cursor belongs to another listing, or a read failed.
+    pub async fn jobs(&self, query: JobQuery) -> Result<JobPage, Error> {
+        let page = manage::jobs(&self.reader(), &self.keys, &query.0).await?;
+        let jobs = page.jobs.into_iter();
+        let jobs = jobs.map(|job| JobInfo::from_proto(&self.keys, job));
+        Ok(JobPage {
+            jobs: jobs.collect::<Result<_, _>>()?,
+            next: Some(page.next).filter(|next| !next.is_empty()),
+        })
+    }
+
+    /// Returns a job in any state, or `None` if it was acknowledged, cancelled or never pushed.
+    ///
+    /// # Errors
+    /// A read failed.
+    pub async fn job(&self, id: &JobId) -> Result<Option<JobInfo>, Error> {
+        let job = manage::job(&self.reader(), &self.keys, id.as_str()).await?;
+        job.map(|job| JobInfo::from_proto(&self.keys, job))
+            .transpose()
+    }
+}

@@ -1,0 +1,12 @@
+//! Queue management: executes the operations of [`baton_recipes_core::job_queue::manage`] through etcd's API.
+
+mod change;
+mod jobs;
+mod policy;
+mod remote;
+mod status;
+
+pub use change::BulkChange;
+pub use jobs::{JobInfo, JobPage, JobQuery, JobState};
+pub use policy::QueuePolicy;
+pub use status::QueueStatus;

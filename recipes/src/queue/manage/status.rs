@@ -1,0 +1,78 @@
+//! The status of queues, and pausing.
+
+use baton_client::Client;
+use baton_client::v1 as pb;
+use baton_recipes_core::job_queue::manage::{self, Names};
+
+use super::policy::QueuePolicy;
+use super::remote::Remote;
+use crate::Error;
+use crate::queue::{QueueCounts, QueueView};
+
+/// A queue's job counts and settings at one revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueStatus {
+    /// The queue's name.
+    pub name: String,
+    /// The number of jobs in each state.
+    pub counts: QueueCounts,
+    /// The number of sessions that wait for a job.
+    pub idle_workers: u64,
+    /// The stored policy.
+    pub policy: QueuePolicy,
+    /// Whether delivery is [paused](QueueView::pause).
+    pub paused: bool,
+}
+
+impl QueueStatus {
+    fn from_proto(info: pb::QueueInfo) -> Self {
+        let stats = info.stats.unwrap_or_default();
+        Self {
+            name: info.queue,
+            counts: QueueCounts::from_proto(stats),
+            idle_workers: stats.waiting,
+            policy: QueuePolicy::from_stored(info.policy.unwrap_or_default().into()),
+            paused: info.paused,
+        }
+    }
+}
+
+impl QueueView {
+    /// Lists the queues that have jobs, idle workers, settings or schedules. Needs permission to read all queues.
+    ///
+    /// # Errors
+    /// A read failed.
+    pub async fn list(client: &Client) -> Result<Vec<QueueStatus>, Error> {
+        let (reader, mut names, mut queues) = (Remote(client), Names::after(None), Vec::new());
+        while let Some(keys) = manage::next_queue(&reader, &mut names).await? {
+            queues.push(QueueStatus::from_proto(manage::info(&reader, &keys).await?));
+        }
+        Ok(queues)
+    }
+
+    /// Returns the queue's job counts and settings.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn status(&self) -> Result<QueueStatus, Error> {
+        let info = manage::info(&self.reader(), &self.keys).await?;
+        Ok(QueueStatus::from_proto(info))
+    }
+
+    /// Stops the delivery of jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed. Idempotent.
+    ///
+    /// # Errors
+    /// The request failed.
+    pub async fn pause(&self) -> Result<(), Error> {
+        self.write(manage::pause(&self.keys)).await.map(drop)
+    }
+
+    /// Resumes the delivery of jobs. Idempotent.
+    ///
+    /// # Errors
+    /// The request failed.
+    pub async fn resume(&self) -> Result<(), Error> {
+        self.write(manage::resume(&self.keys)).await.map(drop)
+    }
+}

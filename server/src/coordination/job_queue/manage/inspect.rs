@@ -1,0 +1,70 @@
+//! The ListQueues, GetQueue, ListJobs and GetJob RPCs.
+
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::Keys;
+use baton_recipes_core::job_queue::manage::{self, ManageError, Reader};
+
+use super::local::Local;
+use super::names::queues;
+use crate::coordination::Coordinator;
+use crate::coordination::job_queue::Queue;
+use crate::rpc::error::RpcError;
+
+pub(crate) async fn list_queues(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ListQueuesRequest,
+) -> Result<pb::ListQueuesResponse, RpcError> {
+    let invalid_cursor = |_| Local::error(ManageError::InvalidCursor(request.after.clone()));
+    let after = (!request.after.is_empty()).then(|| Keys::new(&request.after));
+    let after = after.transpose().map_err(invalid_cursor)?;
+    let (core, local) = (coordinator.core(), Local::new(coordinator, caller));
+    core.read_barrier().await?;
+    core.recheck_credentials(caller)?;
+    let mut page = pb::ListQueuesResponse::default();
+    for keys in queues(core, after.as_ref()) {
+        tokio::task::consume_budget().await;
+        let info = match manage::info(&local, &keys).await {
+            Err(RpcError::PermissionDenied) => continue,
+            info => info?,
+        };
+        if page.queues.len() == manage::page_size(request.most) {
+            page.next = page.queues[page.queues.len() - 1].queue.clone();
+            break;
+        }
+        page.queues.push(info);
+    }
+    Ok(page)
+}
+
+pub(crate) async fn get_queue(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::GetQueueRequest,
+) -> Result<pb::QueueInfo, RpcError> {
+    let queue = Queue::new(request.queue)?;
+    coordinator.core().read_barrier().await?;
+    manage::info(&Local::new(coordinator, caller), &queue.keys).await
+}
+
+pub(crate) async fn list_jobs(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ListJobsRequest,
+) -> Result<pb::ListJobsResponse, RpcError> {
+    let queue = Queue::new(request.queue.clone())?;
+    coordinator.core().read_barrier().await?;
+    manage::jobs(&Local::new(coordinator, caller), &queue.keys, &request).await
+}
+
+pub(crate) async fn get_job(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::GetJobRequest,
+) -> Result<pb::JobInfo, RpcError> {
+    let queue = Queue::new(request.queue)?;
+    coordinator.core().read_barrier().await?;
+    let job = manage::job(&Local::new(coordinator, caller), &queue.keys, &request.id).await?;
+    job.ok_or(RpcError::JobNotFound)
+}

@@ -1,0 +1,89 @@
+//! The SetQueuePolicy, PauseQueue and ResumeQueue RPCs.
+
+use std::time::Duration;
+
+use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::{Policy, manage};
+
+use super::local::Local;
+use crate::coordination::Coordinator;
+use crate::coordination::dedup::with_note;
+use crate::coordination::job_queue::Queue;
+use crate::rpc::error::RpcError;
+
+pub(crate) async fn set_policy(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::SetQueuePolicyRequest,
+) -> Result<pb::SetQueuePolicyResponse, RpcError> {
+    let queue = Queue::new(request.queue)?;
+    let changes = Policy::from(request.policy.unwrap_or_default());
+    if changes == Policy::default() && request.unset.is_empty() && !request.reset {
+        let why =
+            "the request changes nothing: put the settings in `policy`, or pass `unset` or `reset`";
+        return Err(RpcError::InvalidQueueRequest(why.into()));
+    }
+    let time_limit = changes
+        .time_limit_ms
+        .map(|ms| Duration::from_millis(ms.into()));
+    if time_limit.is_some_and(|limit| limit < coordinator.rpc.limits.min_hold_ttl) {
+        return Err(RpcError::VisibilityTimeoutTooShort);
+    }
+    let change = async {
+        queue.authorize(coordinator, caller)?;
+        // The validation depends on the stored policy.
+        coordinator.core().read_barrier().await?;
+        let local = Local::new(coordinator, caller);
+        loop {
+            let (stored, revision) = manage::stored_policy(&local, &queue.keys).await?;
+            let policy = stored.updated(changes, &request.unset, request.reset);
+            let policy =
+                policy.map_err(|error| RpcError::InvalidQueueRequest(error.to_string().into()))?;
+            let response = pb::SetQueuePolicyResponse {
+                policy: Some(policy.into()),
+            };
+            let txn = manage::set_policy(&queue.keys, policy, revision);
+            if coordinator
+                .rpc
+                .write(&with_note(caller, &response), txn)
+                .await?
+                .succeeded
+            {
+                return Ok(response);
+            }
+        }
+    };
+    coordinator.deduplicate(caller, change).await
+}
+
+pub(crate) async fn pause(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::PauseQueueRequest,
+) -> Result<pb::PauseQueueResponse, RpcError> {
+    let txn = manage::pause(&Queue::new(request.queue)?.keys);
+    write_once(coordinator, caller, txn).await?;
+    Ok(pb::PauseQueueResponse {})
+}
+
+pub(crate) async fn resume(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ResumeQueueRequest,
+) -> Result<pb::ResumeQueueResponse, RpcError> {
+    let txn = manage::resume(&Queue::new(request.queue)?.keys);
+    write_once(coordinator, caller, txn).await?;
+    Ok(pb::ResumeQueueResponse {})
+}
+
+/// Deduplicates the write, so that a late retry of a pause does not undo a resumption.
+async fn write_once(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    txn: TxnRequest,
+) -> Result<(), RpcError> {
+    let write = async { coordinator.rpc.write(caller, txn).await.map(drop) };
+    coordinator.deduplicate(caller, write).await
+}

@@ -1,0 +1,491 @@
+//! Queue management on a real state, with workers and producers that act between its reads and writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Mutex;
+use std::task::{Context, Poll, Waker};
+
+use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
+use baton_proto::log::queue_finish::Action as Ending;
+use baton_proto::log::{QueueFinish, QueuePush, QueueStep};
+use baton_proto::v1::{self as pb, JobState};
+use baton_recipes_core::job_queue::manage::{
+    self, Action, Bulk, ById, Expiry, ManageError, Names, Reader,
+};
+use baton_recipes_core::job_queue::{Dir, Policy};
+use baton_state_machine::Response;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::{NOW, end, job, keys, push, step, texts, world};
+use crate::world::{World, put};
+
+const STATES: [JobState; 5] = [
+    JobState::Available,
+    JobState::Claimed,
+    JobState::Delayed,
+    JobState::Blocked,
+    JobState::Dead,
+];
+
+struct Store(Mutex<Shared>);
+
+struct Shared {
+    world: World,
+    /// If set, producers and workers take random steps before each read and write.
+    rivals: Option<StdRng>,
+    held: Vec<pb::Job>,
+    /// The jobs that were pushed and not acknowledged.
+    live: BTreeSet<String>,
+    keys_read: usize,
+}
+
+impl Shared {
+    fn push(&mut self, jobs: Vec<QueuePush>) -> Vec<String> {
+        let priorities: Vec<u16> = jobs.iter().map(|job| job.priority as u16).collect();
+        let result = self.world.step(push(jobs)).result;
+        let pushed = baton_recipes_core::job_queue::step::pushed(&priorities, &result);
+        let ids: Vec<String> = pushed.into_iter().map(|job| job.id).collect();
+        self.live.extend(ids.clone());
+        ids
+    }
+
+    fn finish(&mut self, finish: QueueFinish) {
+        let (id, is_ack) = (finish.id.clone(), finish.action() == Ending::Acknowledge);
+        let finish = vec![finish];
+        let result = self.world.step(QueueStep { finish, ..step() }).result;
+        if is_ack && !result.finished[0].is_lost {
+            self.live.remove(&id);
+        }
+    }
+
+    fn act(&mut self, rng: &mut StdRng) {
+        match rng.random_range(0..10) {
+            0..3 => {
+                let jobs = (0..rng.random_range(1..4))
+                    .map(|_| random_job(rng))
+                    .collect();
+                self.push(jobs);
+            }
+            3..6 => self.held.extend(self.world.take(1)),
+            _ if self.held.is_empty() => {}
+            _ => {
+                let job = self.held.swap_remove(rng.random_range(0..self.held.len()));
+                let endings = [
+                    Ending::Acknowledge,
+                    Ending::Fail,
+                    Ending::Fail,
+                    Ending::Return,
+                ];
+                self.finish(QueueFinish {
+                    attempts: rng.random_range(0..3),
+                    retry_ms: Some(rng.random_range(0..2)),
+                    ..end(&job, *endings.choose(rng).unwrap())
+                });
+            }
+        }
+    }
+
+    fn interfere(&mut self) {
+        if let Some(mut rng) = self.rivals.take() {
+            while rng.random_bool(0.5) {
+                self.act(&mut rng);
+            }
+            self.rivals = Some(rng);
+        }
+    }
+}
+
+fn random_job(rng: &mut StdRng) -> QueuePush {
+    let mut job = job("x");
+    job.priority = rng.random_range(0..3);
+    match rng.random_range(0..4) {
+        0 => job.due = NOW + rng.random_range(1..100),
+        1 | 2 => job.group = format!("g{}", rng.random_range(0..3)),
+        _ => {}
+    }
+    if rng.random_bool(0.3) {
+        job.key = format!("k{}", rng.random_range(0..8));
+    }
+    job
+}
+
+impl Reader for Store {
+    type Error = ManageError;
+
+    async fn read(&self, txn: TxnRequest) -> Result<(TxnResponse, i64), ManageError> {
+        let mut shared = self.0.lock().unwrap();
+        shared.interfere();
+        let response = shared.world.read_txn(&txn).unwrap();
+        let pairs = |at| baton_recipes_core::txn::response::pairs(&response, at).len();
+        shared.keys_read += (0..response.responses.len()).map(pairs).sum::<usize>();
+        Ok((response, shared.world.state.revision()))
+    }
+
+    fn error(error: ManageError) -> ManageError {
+        error
+    }
+}
+
+/// Returns the result of a future that never suspends.
+fn now<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => unreachable!("the store responds at once"),
+    }
+}
+
+impl Store {
+    fn new() -> Self {
+        Self(Mutex::new(Shared {
+            world: world(),
+            rivals: None,
+            held: Vec::new(),
+            live: BTreeSet::new(),
+            keys_read: 0,
+        }))
+    }
+
+    /// Returns a queue with jobs in all states.
+    fn random(rng: &mut StdRng) -> Self {
+        let store = Self::new();
+        for _ in 0..rng.random_range(20..120) {
+            store.shared().act(rng);
+        }
+        store
+    }
+
+    fn shared(&self) -> std::sync::MutexGuard<'_, Shared> {
+        self.0.lock().unwrap()
+    }
+
+    /// Pushes and dead-letters a job at each of these times.
+    fn with_dead(times: impl IntoIterator<Item = u64>, new: impl Fn(u64) -> QueuePush) -> Self {
+        let store = Self::new();
+        for now in times {
+            let world = &mut store.shared().world;
+            world.step(push([new(now)]));
+            let finish = vec![QueueFinish {
+                attempts: 1,
+                ..end(&world.take(1)[0], Ending::Fail)
+            }];
+            world.step(QueueStep {
+                finish,
+                now,
+                ..step()
+            });
+        }
+        store
+    }
+
+    fn write(&self, txn: TxnRequest) -> TxnResponse {
+        let mut shared = self.shared();
+        shared.interfere();
+        match shared.world.apply(txn).outcome {
+            Ok(Response::Txn(response)) => response,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn change(&self, action: Action, ids: Vec<String>) -> Vec<String> {
+        let mut change = ById::new(keys(), action, ids).unwrap();
+        while let Some(batch) = now(change.next(self)).unwrap() {
+            if self.write(batch.txn).succeeded {
+                change.record(&batch.jobs);
+            }
+        }
+        change.changed().map(str::to_owned).collect()
+    }
+
+    fn revision(&self) -> i64 {
+        self.shared().world.state.revision()
+    }
+
+    fn run(&self, mut bulk: Bulk) -> u64 {
+        let mut count = 0;
+        while let Some(txn) = now(bulk.next(self)).unwrap() {
+            count += bulk.record(&self.write(txn));
+        }
+        count
+    }
+
+    fn expire(&self, time: u64) {
+        let mut expiry = Expiry::new(keys());
+        while let Some(txn) = now(expiry.next(self, time)).unwrap() {
+            self.write(txn);
+        }
+    }
+
+    fn list(&self, state: JobState, most: u32) -> Vec<pb::Job> {
+        let mut request = pb::ListJobsRequest {
+            state: state.into(),
+            most,
+            ..pb::ListJobsRequest::default()
+        };
+        let mut jobs = Vec::new();
+        loop {
+            let page = now(manage::jobs(self, &keys(), &request)).unwrap();
+            assert!(page.jobs.len() <= most as usize);
+            jobs.extend(page.jobs.into_iter().filter_map(|info| info.job));
+            if page.next.is_empty() {
+                return jobs;
+            }
+            request.after = page.next;
+        }
+    }
+
+    fn states(&self) -> BTreeMap<String, JobState> {
+        let jobs = |state| {
+            self.list(state, 7)
+                .into_iter()
+                .map(move |job| (job.id, state))
+        };
+        STATES.into_iter().flat_map(jobs).collect()
+    }
+
+    /// Finishes every job that is not dead. A job that is stuck, or a key that is left behind, fails the test.
+    fn assert_drains(&self) {
+        self.shared().rivals = None;
+        let delayed = self.list(JobState::Delayed, 100);
+        self.change(
+            Action::RunNow,
+            delayed.into_iter().map(|job| job.id).collect(),
+        );
+        self.run(Bulk::purge(keys(), &[JobState::Dead], self.revision()));
+        let mut shared = self.shared();
+        loop {
+            let taken = shared.world.take(60);
+            shared.held.extend(taken);
+            let Some(job) = shared.held.pop() else { break };
+            shared.finish(end(&job, Ending::Acknowledge));
+        }
+        assert_eq!(shared.world.state.key_count(), 0);
+    }
+}
+
+#[test]
+fn listings_and_lookups_agree_with_the_counts_and_the_delivery_order() {
+    for seed in 0..40 {
+        let store = Store::random(&mut StdRng::seed_from_u64(seed));
+        let stats = now(manage::info(&store, &keys())).unwrap().stats.unwrap();
+        let counts = [
+            stats.free,
+            stats.taken,
+            stats.delayed,
+            stats.behind,
+            stats.dead,
+        ];
+        assert_eq!(
+            STATES.map(|state| store.list(state, 3).len() as u64),
+            counts,
+            "seed {seed}"
+        );
+        let states = store.states();
+        assert!(states.keys().eq(&store.shared().live), "seed {seed}");
+        for (id, state) in states {
+            let found = now(manage::job(&store, &keys(), &id)).unwrap();
+            assert_eq!(found.map(|job| job.state()), Some(state), "seed {seed}");
+        }
+        let listed = store
+            .list(JobState::Available, 2)
+            .into_iter()
+            .map(|job| job.id);
+        let shared = store.shared();
+        let keys = keys();
+        assert!(
+            listed.eq(shared.world.state.available_jobs(&keys).map(|job| job.id)),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn a_cancellation_that_races_with_workers_removes_exactly_the_jobs_that_it_reports() {
+    for seed in 0..100 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let store = Store::random(&mut rng);
+        let mut ids: Vec<String> = store.shared().live.iter().cloned().collect();
+        ids.retain(|_| rng.random_bool(0.6));
+        store.shared().rivals = Some(rng);
+        let cancelled = store.change(Action::Cancel, ids.clone());
+        store.shared().rivals = None;
+        for id in &cancelled {
+            assert!(
+                store.shared().live.remove(id),
+                "seed {seed}: {id} was also acknowledged"
+            );
+        }
+        let states = store.states();
+        assert!(ids.iter().all(|id| !states.contains_key(id)), "seed {seed}");
+        assert!(states.keys().eq(&store.shared().live), "seed {seed}");
+        store.assert_drains();
+    }
+}
+
+#[test]
+fn a_purge_removes_exactly_the_jobs_in_its_states() {
+    for seed in 0..60 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let store = Store::random(&mut rng);
+        let count = rng.random_range(1..=5);
+        let states: Vec<_> = STATES.choose_multiple(&mut rng, count).copied().collect();
+        let mut kept = store.states();
+        let before = kept.len();
+        kept.retain(|_, state| !states.contains(state));
+        let purged = store.run(Bulk::purge(keys(), &states, store.revision()));
+        assert_eq!(purged as usize, before - kept.len(), "seed {seed}");
+        assert!(store.states().keys().eq(kept.keys()), "seed {seed}");
+        store.assert_drains();
+    }
+}
+
+#[test]
+fn bulk_changes_that_race_with_workers_spare_new_jobs_and_leave_a_working_queue() {
+    for seed in 0..100 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let store = Store::random(&mut rng);
+        let (old, until) = (store.shared().live.clone(), store.revision());
+        store.shared().rivals = Some(rng);
+        store.run(match seed % 3 {
+            0 => Bulk::revive(keys(), until),
+            1 => Bulk::purge(keys(), &STATES, until),
+            _ => Bulk::purge(keys(), &[], until),
+        });
+        store.shared().rivals = None;
+        let (states, live) = (store.states(), store.shared().live.clone());
+        assert!(
+            live.difference(&old).all(|id| states.contains_key(id)),
+            "seed {seed}"
+        );
+        store.assert_drains();
+    }
+}
+
+#[test]
+fn pages_continue_within_the_jobs_of_one_revision() {
+    let store = Store::new();
+    let ids = store.shared().push(vec![job("x"); 300]);
+    assert!(
+        store
+            .list(JobState::Available, 40)
+            .into_iter()
+            .map(|job| job.id)
+            .eq(ids)
+    );
+}
+
+#[test]
+fn a_page_of_large_jobs_stays_below_the_default_message_limit_of_grpc() {
+    let store = Store::new();
+    store.shared().push(vec![job(&"x".repeat(1 << 20)); 5]);
+    let page = now(manage::jobs(
+        &store,
+        &keys(),
+        &pb::ListJobsRequest::default(),
+    ))
+    .unwrap();
+    assert_eq!(page.jobs.len(), 2);
+    assert_eq!(store.list(JobState::Available, 100).len(), 5);
+}
+
+#[test]
+fn cancelling_a_delayed_job_does_not_read_the_other_delayed_jobs() {
+    let store = Store::new();
+    let delayed = |due| QueuePush { due, ..job("x") };
+    store.shared().push(vec![delayed(NOW + 1); 500]);
+    let ids = store.shared().push(vec![delayed(NOW + 2)]);
+    assert_eq!(store.change(Action::Cancel, ids.clone()), ids);
+    assert!(store.shared().keys_read < 10);
+}
+
+#[test]
+fn revived_jobs_keep_the_order_of_their_group() {
+    let store = Store::with_dead(0..5, |time| QueuePush {
+        group: "g".into(),
+        ..job(&time.to_string())
+    });
+    assert_eq!(store.run(Bulk::revive(keys(), store.revision())), 5);
+    let mut shared = store.shared();
+    for payload in 0..5 {
+        let jobs = shared.world.take(60);
+        assert_eq!(texts(&jobs), payload.to_string());
+        shared.finish(end(&jobs[0], Ending::Acknowledge));
+    }
+}
+
+#[test]
+fn only_one_of_the_dead_jobs_with_a_deduplication_key_is_revived() {
+    let store = Store::with_dead(0..3, |_| QueuePush {
+        key: "k".into(),
+        ..job("x")
+    });
+    assert_eq!(store.run(Bulk::revive(keys(), store.revision())), 1);
+}
+
+fn retention(millis: u64) -> Policy {
+    Policy {
+        dead_retention_ms: Some(millis),
+        ..Policy::default()
+    }
+}
+
+#[test]
+fn retention_deletes_the_expired_dead_jobs_of_every_priority() {
+    let store = Store::with_dead(1..=150, |time| QueuePush {
+        priority: u32::from(time % 10 == 0),
+        ..job(&time.to_string())
+    });
+    store.expire(u64::MAX);
+    assert_eq!(store.shared().world.count(Dir::Dead), 150);
+    store.shared().world.set_policy(retention(1000));
+    store.expire(1148);
+    assert_eq!(texts(&store.list(JobState::Dead, 100)), "149 150");
+    assert_eq!(store.shared().world.count(Dir::Body), 2);
+}
+
+#[test]
+fn an_expiry_that_was_planned_under_an_older_policy_deletes_nothing() {
+    let store = Store::with_dead([1], |_| job("x"));
+    store.shared().world.set_policy(retention(1));
+    let txn = now(Expiry::new(keys()).next(&store, 10)).unwrap().unwrap();
+    store.shared().world.set_policy(retention(1000));
+    assert!(!store.write(txn).succeeded);
+}
+
+#[test]
+fn keys_that_do_not_follow_the_layout_are_skipped() {
+    let store = Store::new();
+    store.shared().push(vec![job("a")]);
+    for tail in [
+        "q/job/00001",
+        "q/job/01000/x/y",
+        "q/job/z",
+        "q/later/x",
+        "q-",
+        "/x",
+        "q-1/job/01000/a",
+    ] {
+        store
+            .shared()
+            .world
+            .apply(put(&format!("baton.recipes/queue/{tail}"), ""));
+    }
+    assert_eq!(store.states().len(), 1);
+    let mut names = Names::after(None);
+    let queues = std::iter::from_fn(|| now(manage::next_queue(&store, &mut names)).unwrap());
+    assert_eq!(
+        queues
+            .map(|keys| keys.name().to_owned())
+            .collect::<Vec<_>>(),
+        ["q-1", "q"]
+    );
+}
+
+#[test]
+fn a_payload_without_an_entry_is_an_error_that_names_its_key() {
+    let (store, payload) = (Store::new(), keys().path(Dir::Body, "01000/a"));
+    store.shared().world.apply(put(&payload, ""));
+    let found = now(manage::job(&store, &keys(), "01000/a"));
+    assert_eq!(found, Err(ManageError::NoEntry { payload }));
+}
