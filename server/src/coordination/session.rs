@@ -72,9 +72,10 @@ impl Session {
 
     /// Keeps the lease alive, calling `renewed` after each renewal. Returns the reason when the lease is lost.
     pub(crate) async fn keep(&self, coordinator: &Coordinator, renewed: impl Fn()) -> &'static str {
+        let interval = self.ttl / RENEWALS_PER_TTL;
         loop {
-            // Renew sooner if the last renewal was slow.
-            sleep((self.ttl / RENEWALS_PER_TTL).min(self.safe_for() / 2)).await;
+            // The interval counts from when the last renewal was sent, so that a slow response does not delay the next one.
+            sleep(self.expires_in().saturating_sub(self.ttl - interval)).await;
             let sent_at = uptime();
             if planted(Mutant::HoldUnrenewed) {
                 *self.until.lock() = deadline(sent_at, self.ttl);
@@ -89,6 +90,7 @@ impl Session {
                 Ok(Ok(_)) => return ENDED,
                 Ok(Err(error)) => {
                     tracing::debug!(lease = self.lease, ?error, "cannot renew a lease; retrying");
+                    sleep(interval.min(self.safe_for() / 2)).await;
                 }
                 Err(_) => return "its lease could not be renewed in time",
             }

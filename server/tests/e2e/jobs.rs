@@ -5,9 +5,13 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{job, job_result, new_job};
 use baton_test_cluster::client::Client;
+use serde_json::json;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::baton;
+use crate::idempotency::post_ok;
+use crate::jobs_next::{call, try_call};
 use crate::support::Fixture;
 
 fn queue() -> String {
@@ -161,4 +165,49 @@ async fn a_visibility_timeout_that_is_too_short_is_rejected() {
     };
     let error = baton.take_jobs(short).await.unwrap_err();
     assert!(error.message().contains("time_limit_ms"), "{error}");
+}
+
+#[tokio::test]
+async fn a_full_take_is_acknowledged_with_its_results_in_one_call() {
+    let fixture = Fixture::of(1).await;
+    let mut baton = BatonClient::new(fixture.client().channel());
+    let job = |number: u32| pb::NewJob {
+        group: number.to_string(),
+        key: number.to_string(),
+        ..new("job")
+    };
+    push(&mut baton, &(0..60).map(job).collect::<Vec<_>>()).await;
+    let jobs = taken(&mut baton, take(60)).await.jobs;
+    assert!(acknowledge(&mut baton, &jobs).await.is_empty());
+    assert_eq!(count(fixture.client(), "sent/").await, 60);
+}
+
+#[tokio::test]
+async fn a_batch_that_needs_several_entries_is_validated_first_and_reports_its_progress() {
+    let fixture = Fixture::with(&baton().flag("--max-request-bytes=10000"), 1).await;
+    let member = &fixture.cluster.members[0];
+    let jobs =
+        |sizes: [usize; 3]| json!({"jobs": sizes.map(|size| json!({"text": "x".repeat(size)}))});
+    assert_eq!(
+        try_call(member, "push-all", jobs([6000, 6000, 11_000]))
+            .await
+            .0,
+        400
+    );
+    assert_eq!(call(member, "stats", json!({})).await, json!({}));
+
+    call(member, "push-all", jobs([6000; 3])).await;
+    post_ok(
+        &fixture,
+        "/v1/quota/set",
+        json!({"queue": "q", "max_keys": 5}),
+    )
+    .await;
+    let (_, refused) = try_call(member, "push-all", jobs([6000; 3])).await;
+    let message = refused["message"].as_str().expect("an error");
+    assert!(
+        message.contains("the first 2 of 3 jobs were pushed, and the rest were not"),
+        "{message}"
+    );
+    assert_eq!(call(member, "stats", json!({})).await, json!({"free": "5"}));
 }

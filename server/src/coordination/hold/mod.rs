@@ -3,6 +3,7 @@
 //! The server grants and renews the lease. The call owns its keys, which are deleted when the call ends: at once, or after a
 //! [`Retention`].
 
+mod job;
 mod target;
 
 use std::future::pending;
@@ -21,16 +22,17 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tonic::Status;
 
-use super::Coordinator;
 use super::acquire::{Kind, Waiting};
-use super::job_queue::{ClaimedJob, Worker};
+use super::job_queue::ClaimedJob;
 use super::presence::Registration;
 use super::retention::Retention;
 use super::session::{ENDED, Session};
-use super::wait_queue::{self, ChangeListener, KeyRef, Position, WaitError, Waiter};
+use super::wait_queue::{self, ChangeListener, Position, WaitError, Waiter};
+use super::{Coordinator, run_once};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::base::core_thread::pausable;
+use crate::core::admission::pair_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 use target::Target;
@@ -48,12 +50,14 @@ pub(crate) struct Hold {
     coordinator: Coordinator,
     caller: Caller,
     target: Target,
+    /// The run-once task whose lock is the target.
+    task: Option<Box<run_once::Task>>,
     value: Bytes,
     /// `None` waits forever.
     wait_timeout: Option<Duration>,
     /// Whether the call joined an existing session, which may already have the keys.
     is_joined: bool,
-    /// Maximum duration of the hold.
+    /// The request's limit on the duration of the hold.
     time_limit: Option<Duration>,
     /// Uptime when the call began.
     began: Duration,
@@ -73,18 +77,10 @@ pub(crate) struct Hold {
     pub(crate) session: Session,
 }
 
-/// A claimed job. Dropping it deletes the claim key.
-pub(crate) struct HeldJob {
-    pub(crate) key: Bytes,
-    pub(crate) create_revision: i64,
-    pub(crate) job: Option<pb::Job>,
-    pub(crate) _key_ref: KeyRef,
-}
-
 /// The resource that a call holds.
 enum Acquired {
     Waiter(Waiter),
-    Claim(HeldJob),
+    Claim(Box<ClaimedJob>),
     Registration(Registration),
 }
 
@@ -92,7 +88,7 @@ impl Acquired {
     fn keys(&self) -> Vec<Bytes> {
         match self {
             Self::Waiter(waiter) => waiter.keys().cloned().collect(),
-            Self::Claim(held) => vec![held.key.clone()],
+            Self::Claim(held) => vec![held.claim.clone()],
             Self::Registration(registration) => vec![registration.key.clone()],
         }
     }
@@ -100,21 +96,21 @@ impl Acquired {
     fn create_revision(&self) -> i64 {
         match self {
             Self::Waiter(waiter) => waiter.create_revision,
-            Self::Claim(held) => held.create_revision,
+            Self::Claim(held) => held.job.fencing_token,
             Self::Registration(registration) => registration.claim.create_revision,
         }
     }
 }
 
-impl From<ClaimedJob> for HeldJob {
-    fn from(taken: ClaimedJob) -> Self {
-        Self {
-            key: taken.claim,
-            create_revision: taken.job.fencing_token,
-            job: Some(taken.job),
-            _key_ref: taken.key_ref,
-        }
-    }
+fn lost(reason: &str) -> Event {
+    Event::Lost(pb::Lost {
+        reason: reason.to_owned(),
+    })
+}
+
+/// Returns how often a waiter with this many others ahead of it checks its position.
+fn progress_interval(ahead: usize) -> Duration {
+    PROGRESS_INTERVAL * u32::try_from(1 + ahead / WAITERS_PER_INTERVAL).unwrap_or(u32::MAX)
 }
 
 /// Sleeps for `limit`, or forever if there is none.
@@ -140,6 +136,7 @@ impl Hold {
         mut request: pb::HoldRequest,
     ) -> Result<Self, RpcError> {
         let began = uptime();
+        let task = run_once::Task::open(&coordinator, &caller, &request).await?;
         let target = Target::parse(&mut request)?;
         let is_joined = request.session != 0;
         if is_joined {
@@ -162,6 +159,7 @@ impl Hold {
             coordinator,
             caller,
             target,
+            task,
             value: request.value.into(),
             wait_timeout,
             is_joined,
@@ -207,6 +205,15 @@ impl Hold {
         *self.retention.lock() = Some(retention);
     }
 
+    /// Returns the maximum duration of the hold.
+    fn time_limit(&self) -> Result<Option<Duration>, RpcError> {
+        let (None, Target::Job { queue, .. }) = (self.time_limit, &self.target) else {
+            return Ok(self.time_limit);
+        };
+        let stored = queue.policy(&self.coordinator)?.time_limit_ms;
+        Ok(stored.map(|millis| Duration::from_millis(millis.into())))
+    }
+
     /// Whether the call fails instead of waiting.
     fn is_try(&self) -> bool {
         self.wait_timeout == Some(Duration::ZERO)
@@ -221,14 +228,11 @@ impl Hold {
             biased;
             () = responses.closed() => None,
             error = end => Some(Err(error)),
-            reason = self.session.keep(&self.coordinator, renewed) => Some(Ok(reason)),
-            denied = pausable(self.until_denied()) => Some(denied),
-            ended = pausable(self.hold(&responses)) => Some(ended),
+            reason = self.session.keep(&self.coordinator, renewed) => Some(Ok(lost(reason))),
+            denied = pausable(self.until_denied()) => Some(denied.map(lost)),
+            ended = pausable(self.run(&responses)) => Some(ended),
         };
-        let last = ended.map(|ended| {
-            let reason = ended?.to_owned();
-            Ok(self.response(Some(Event::Lost(pb::Lost { reason }))))
-        });
+        let last = ended.map(|ended| Ok(self.response(Some(ended?))));
         let finish = async move {
             if let Some(last) = last {
                 let _ = responses.send(last).await;
@@ -236,6 +240,15 @@ impl Hold {
         };
         // Concurrently: a client that does not read must not prolong the retention.
         tokio::join!(finish, self.expire_retention());
+    }
+
+    /// Serves the hold, and returns its last event.
+    async fn run(&self, responses: &Responses) -> Result<Event, RpcError> {
+        let Some(task) = &self.task else {
+            return self.hold(responses).await.map(lost);
+        };
+        let ended = Box::pin(task.run(self.hold(responses))).await?;
+        Ok(ended.map_or_else(lost, Event::Completed))
     }
 
     /// Resolves when the caller loses write permission on the hold's keys, and with it the right to renew them.
@@ -272,7 +285,7 @@ impl Hold {
             // Keep a margin for the response to arrive, as the session does.
             safe_for = safe_for.min(time_limit_at.saturating_sub(now) * 9 / 10);
         }
-        if let Some(Event::Lost(_)) = event {
+        if let Some(Event::Lost(_) | Event::Completed(_)) = event {
             safe_for = Duration::ZERO;
         }
         let safe_until = now.saturating_sub(self.began) + safe_for;
@@ -304,7 +317,14 @@ impl Hold {
                 };
             }
         };
-        if let Some(time_limit) = self.time_limit {
+        if let Some(task) = &self.task
+            && Box::pin(task.result()).await?.is_some()
+        {
+            // `run` sends the result instead.
+            return Ok("the task has completed");
+        }
+        let time_limit = self.time_limit()?;
+        if let Some(time_limit) = time_limit {
             let _ = self.time_limit_at.set(uptime() + time_limit);
         }
         let keys = self.held_keys.get_or_init(|| held.keys());
@@ -326,7 +346,13 @@ impl Hold {
             limit,
             key: keys.first().cloned().unwrap_or_default(),
             job: match &mut held {
-                Acquired::Claim(held) => held.job.take(),
+                Acquired::Claim(held) => {
+                    let content = held.job.content.take();
+                    Some(pb::Job {
+                        content,
+                        ..held.job.clone()
+                    })
+                }
                 Acquired::Waiter(_) | Acquired::Registration(_) => None,
             },
         };
@@ -336,6 +362,7 @@ impl Hold {
         let wait_queues = &self.coordinator.wait_queues;
         match &mut held {
             Acquired::Waiter(waiter) => wait_queues.wake_successor(waiter),
+            Acquired::Claim(job) if !responses.is_closed() => job.delivered(),
             Acquired::Claim(_) => {}
             Acquired::Registration(registration) => {
                 let report = |is_draining| {
@@ -351,7 +378,7 @@ impl Hold {
         tokio::select! {
             biased;
             () = wait_queues.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss_reason()),
-            () = sleep_or_pending(self.time_limit) => Ok("its time limit is over"),
+            () = sleep_or_pending(time_limit) => Ok("its time limit is over"),
             error = self.forward_release_requests(responses, fencing_token) => Err(error),
         }
     }
@@ -404,22 +431,9 @@ impl Hold {
 
     async fn acquire(&self, responses: &Responses) -> Result<Acquired, RpcError> {
         let (coordinator, caller, lease) = (&self.coordinator, &self.caller, self.session.lease);
-        let worker = Worker {
-            caller: caller.clone(),
-            lease,
-            value: self.value.clone(),
-            attempts: match &self.target {
-                Target::Job { attempts, .. } => *attempts,
-                _ => None,
-            },
-        };
-        // Resume only the named job: the session's other jobs belong to other calls.
-        if self.is_joined
-            && self.resumed > 0
-            && let Target::Job { queue, .. } = &self.target
-            && let Some(taken) = queue.resume_one(coordinator, &worker, self.resumed).await?
-        {
-            return Ok(Acquired::Claim(taken.into()));
+        if let Target::Job { queue, attempts } = &self.target {
+            let job = Box::pin(self.acquire_job(queue, *attempts, responses)).await?;
+            return Ok(Acquired::Claim(Box::new(job)));
         }
         if let Target::Presence(presence) = &self.target {
             if self.is_joined {
@@ -428,22 +442,6 @@ impl Hold {
             }
             let registration = presence.register(coordinator, caller, lease).await?;
             return Ok(Acquired::Registration(registration));
-        }
-        if self.is_try()
-            && let Target::Job { queue, .. } = &self.target
-        {
-            coordinator.core().read_barrier().await?;
-            // If the session is already queued, own its key so that it is deleted with this call.
-            let _waiter = match coordinator
-                .wait_queues
-                .any_exists(&self.target.positions(lease, 0))
-            {
-                true => Some(self.enter().await?),
-                false => None,
-            };
-            let taken = queue.claim(coordinator, &worker, 1).await?.pop();
-            let taken = taken.ok_or(RpcError::NoAvailableJob)?;
-            return Ok(Acquired::Claim(taken.into()));
         }
         let waiter = self.enter().await?;
         let mut timeout = pin!(sleep_or_pending(self.wait_timeout));
@@ -464,37 +462,9 @@ impl Hold {
                 .await?;
             return Ok(Acquired::Waiter(leader));
         }
-        let Target::Job { queue, .. } = &self.target else {
-            let turn = coordinator.turn(caller, self.target.kind(), &waiter);
-            self.wait(&waiter, responses, timeout.as_mut(), turn)
-                .await?;
-            return Ok(Acquired::Waiter(waiter));
-        };
-        // The waiter is dropped once it has a job, which admits the next worker.
-        let turn = queue.turn(coordinator, &worker, &waiter, 1);
-        let left = self
-            .wait(&waiter, responses, timeout.as_mut(), turn)
-            .await?;
-        if let Some(taken) = left.into_iter().next() {
-            return Ok(Acquired::Claim(taken.into()));
-        }
-        let changes = queue.listen(coordinator, &self.caller);
-        let mut is_reported = false;
-        loop {
-            if let Some(taken) = queue.claim(coordinator, &worker, 1).await?.pop() {
-                return Ok(Acquired::Claim(taken.into()));
-            }
-            if !is_reported {
-                is_reported = true;
-                let waiting = pb::Waiting { ahead: 0 };
-                self.send(responses, Event::Waiting(waiting)).await;
-            }
-            tokio::select! {
-                biased;
-                changed = changes.next() => changed?,
-                () = &mut timeout => return Err(RpcError::NoAvailableJob),
-            }
-        }
+        let turn = coordinator.turn(caller, self.target.kind(), &waiter);
+        self.wait(&waiter, responses, timeout, turn).await?;
+        Ok(Acquired::Waiter(waiter))
     }
 
     /// Awaits `turn`, and meanwhile reports the waiter's position to the client.
@@ -533,12 +503,11 @@ impl Hold {
                 let waiting = pb::Waiting { ahead };
                 self.send(responses, Event::Waiting(waiting)).await;
             }
-            let factor = u32::try_from(1 + ahead / WAITERS_PER_INTERVAL).unwrap_or(u32::MAX);
             tokio::select! {
                 biased;
                 turn = &mut turn => return turn,
                 () = &mut timeout => return Err(RpcError::AlreadyHeld),
-                () = sleep(PROGRESS_INTERVAL * factor) => {}
+                () = sleep(progress_interval(ahead)) => {}
             }
         }
     }
@@ -561,11 +530,12 @@ impl Hold {
         let coordinator = &self.coordinator;
         let positions = self.positions(&coordinator.core().state().read());
         let value = (!self.value.is_empty()).then(|| self.value.clone());
-        for position in &positions {
-            coordinator
-                .admit_waiter(&position.key, value.as_ref())
-                .await?;
-        }
+        let cost = |it: &Position| pair_cost(it.key.len() + self.value.len());
+        let cost = positions.iter().map(cost).sum();
+        let _seat = coordinator
+            .rpc
+            .admit_acquisition(&self.caller, cost)
+            .await?;
         let (wait_queues, lease) = (&coordinator.wait_queues, self.session.lease);
         let entering = async {
             if self.is_joined {

@@ -13,7 +13,7 @@ use crate::coordination::acquire::Kind;
 use crate::coordination::holders::semaphore_directory;
 use crate::coordination::job_queue::Queue;
 use crate::coordination::presence::Presence;
-use crate::coordination::{check_lock, check_name};
+use crate::coordination::{check_lock, check_name, run_once};
 use crate::rpc::error::RpcError;
 
 /// The resource that a call acquires.
@@ -33,8 +33,8 @@ pub(super) enum Target {
     },
     Job {
         queue: Queue,
-        /// A job that already has this many attempts is dead-lettered.
-        attempts: Option<u32>,
+        /// A job that already has this many attempts is dead-lettered. 0 leaves the limit to the queue's policy.
+        attempts: u32,
     },
     Presence(Presence),
 }
@@ -54,7 +54,7 @@ impl Target {
             Some(What::Lock(_)) => permits == 0 && limit == 0 && priority.is_none(),
             Some(What::Semaphore(_)) => !read && also.is_empty() && priority.is_none(),
             Some(What::Election(_)) => !read && also.is_empty() && permits == 0 && limit == 0,
-            Some(What::Queue(_) | What::Service(_) | What::Group(_)) | None => {
+            Some(What::Queue(_) | What::Service(_) | What::Group(_) | What::Once(_)) | None => {
                 !read && also.is_empty() && permits == 0 && limit == 0 && priority.is_none()
             }
         };
@@ -100,7 +100,7 @@ impl Target {
             },
             Some(What::Queue(name)) => Self::Job {
                 queue: Queue::new(name)?,
-                attempts: Some(request.attempts).filter(|attempts| *attempts > 0),
+                attempts: request.attempts,
             },
             Some(What::Service(name)) => {
                 Self::Presence(Presence::instance(name, request.instance.take())?)
@@ -109,6 +109,10 @@ impl Target {
                 let value = request.value.clone().into();
                 Self::Presence(Presence::member(name, &request.member, value)?)
             }
+            Some(What::Once(task)) => Self::Locks {
+                names: vec![run_once::lock(&task)?],
+                is_read: false,
+            },
             None => return Err(RpcError::MissingHoldTarget),
         })
     }

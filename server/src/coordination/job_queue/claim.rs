@@ -1,31 +1,26 @@
 //! Claiming jobs for a worker, and resuming its claims after a retry or failover.
 
-use baton_proto::log::Caller;
+use std::collections::BTreeMap;
+
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::etcdserverpb::{PutRequest, TxnResponse};
+use baton_proto::log::{
+    Caller, QueueClaim, QueueDelivery, QueueFinish, QueueStep, QueueStepResult,
+};
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Candidate, Claimant, Dir, Disposition, Finish};
-use baton_recipes_core::txn;
-use baton_recipes_core::txn::response;
+use baton_recipes_core::job_queue::{Dir, Policy};
+use baton_recipes_core::priority::Priority;
+use baton_recipes_core::txn::{self, if_created};
 use bytes::Bytes;
 
-use super::queue::{Queue, now};
-use crate::base::core_thread::pausable;
+use super::detached::Detached;
+use super::queue::{Queue, read_state};
 use crate::coordination::Coordinator;
 use crate::coordination::wait_queue::{self, KeyRef};
+use crate::core::Committed;
 use crate::rpc::error::RpcError;
 
-/// A client that claims jobs.
-#[derive(Clone, Debug)]
-pub(crate) struct Worker {
-    pub caller: Caller,
-    pub lease: i64,
-    /// The worker's label.
-    pub value: Bytes,
-    /// Maximum attempts before a job is dead-lettered.
-    pub attempts: Option<u32>,
-}
-
-/// A job and its claim. Dropping it releases the claim.
+/// A job and its claim. Dropping it releases the claim, and counts an attempt only if the job was [delivered](Self::delivered).
 #[derive(Debug)]
 pub(crate) struct ClaimedJob {
     pub claim: Bytes,
@@ -33,140 +28,174 @@ pub(crate) struct ClaimedJob {
     pub key_ref: KeyRef,
 }
 
+impl ClaimedJob {
+    /// Records that the worker has received the job.
+    pub(crate) fn delivered(&self) {
+        self.key_ref.set_companion(None);
+    }
+}
+
+/// The fate of a resumed claim when its [`ClaimedJob`] is dropped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Resumed {
+    /// The claim stays, because the worker may have received the job from another attempt of the call.
+    Keep,
+    Release,
+}
+
+/// The outcome of a step for one worker.
+#[derive(Debug, Default)]
+pub(crate) struct Claimed {
+    pub jobs: Vec<ClaimedJob>,
+    pub policy: Policy,
+    /// Empty for a handoff.
+    pub result: QueueStepResult,
+}
+
 impl Queue {
-    /// Claims up to `limit` available jobs without waiting. Claims whose outcome is unknown expire with the lease.
+    /// Commits `finish` and `claim` in one step, with `note` as its dedup note.
+    ///
+    /// If the call is cancelled, the jobs are returned. Claims whose outcome is unknown expire with the lease.
     pub(crate) async fn claim(
         &self,
         coordinator: &Coordinator,
-        worker: &Worker,
-        limit: usize,
-    ) -> Result<Vec<ClaimedJob>, RpcError> {
-        loop {
-            self.promote_due(coordinator, &worker.caller).await?;
-            let reservation = self.reserve(coordinator, limit);
-            if reservation.jobs.is_empty() {
-                return Ok(Vec::new());
-            }
-            // A task outlives a cancelled call, and releases the jobs by dropping them.
-            let (queue, for_task, worker) = (self.clone(), coordinator.clone(), worker.clone());
-            let task = tokio::spawn(pausable(async move {
-                queue
-                    .propose_claims(&for_task, &worker, &reservation.jobs)
-                    .await
-            }));
-            let (jobs, won) = task.await.map_err(|_| RpcError::Stopped)??;
-            coordinator.job_queues.spread.record(won);
-            // Each lost race leaves fewer available jobs, so the loop ends.
-            if !jobs.is_empty() {
-                return Ok(jobs);
-            }
+        caller: Caller,
+        finish: Vec<QueueFinish>,
+        claim: Option<QueueClaim>,
+        note: i64,
+    ) -> Result<Claimed, RpcError> {
+        let step = QueueStep {
+            finish,
+            claims: Vec::from_iter(claim),
+            ..self.empty_step(coordinator)
+        };
+        let (queue, coordinator) = (self.clone(), coordinator.clone());
+        Detached::new(async move {
+            let outcome = queue
+                .step(&coordinator, &caller, step, move |_| note)
+                .await?;
+            Ok(Claimed {
+                jobs: queue.adopt(&coordinator, outcome.jobs),
+                policy: outcome.policy,
+                result: outcome.result,
+            })
+        })
+        .await
+    }
+
+    /// Takes responsibility for claims that a step has just made.
+    pub(super) fn adopt(&self, coordinator: &Coordinator, jobs: Vec<pb::Job>) -> Vec<ClaimedJob> {
+        let adopt = |job: pb::Job| {
+            let (attempt, token) = (self.keys.key(Dir::Attempt, &job.id), job.fencing_token);
+            let claimed = self.own(coordinator, job, token);
+            claimed.key_ref.set_companion(Some(attempt));
+            claimed
+        };
+        jobs.into_iter().map(adopt).collect()
+    }
+
+    fn own(&self, coordinator: &Coordinator, job: pb::Job, mod_revision: i64) -> ClaimedJob {
+        let claim = self.keys.key(Dir::Claim, &job.id);
+        let revisions = wait_queue::Claim {
+            create_revision: job.fencing_token,
+            mod_revision,
+            held_before: false,
+        };
+        ClaimedJob {
+            key_ref: coordinator.wait_queues.own(&claim, revisions),
+            claim,
+            job,
         }
     }
 
-    /// Resumes the claims that the worker's lease has made after `revision`.
-    pub(super) async fn resume_since(
+    /// Returns the claims of `lease` whose fencing token is wanted, oldest first.
+    pub(crate) fn claims_of(
         &self,
         coordinator: &Coordinator,
-        worker: &Worker,
-        revision: i64,
-    ) -> Result<Vec<ClaimedJob>, RpcError> {
-        self.resume(coordinator, worker, BATCH_MAX, |token| token > revision)
-            .await
-    }
-
-    /// Resumes the claim with this fencing token, if the worker's lease still has it.
-    pub(crate) async fn resume_one(
-        &self,
-        coordinator: &Coordinator,
-        worker: &Worker,
-        fencing_token: i64,
-    ) -> Result<Option<ClaimedJob>, RpcError> {
-        let jobs = self.resume(coordinator, worker, 1, |token| token == fencing_token);
-        Ok(jobs.await?.pop())
-    }
-
-    async fn resume(
-        &self,
-        coordinator: &Coordinator,
-        worker: &Worker,
-        limit: usize,
+        lease: i64,
         is_wanted: impl Fn(i64) -> bool,
-    ) -> Result<Vec<ClaimedJob>, RpcError> {
-        let mut held: Vec<Candidate> = {
-            let state = coordinator.core().state().read();
-            let keys = state.lease(worker.lease).map(|lease| &lease.keys);
-            keys.into_iter()
-                .flatten()
-                .filter_map(|key| self.candidate_by_id(&state, self.keys.id(Dir::Claim, key)?))
-                .filter(|job| is_wanted(job.claimed_at))
-                .take(limit)
-                .collect()
+    ) -> Vec<QueueDelivery> {
+        let state = coordinator.core().state().read();
+        let mut by_token: BTreeMap<i64, Vec<String>> = BTreeMap::new();
+        for key in state.lease(lease).into_iter().flat_map(|lease| &lease.keys) {
+            if let Some(id) = self.keys.id(Dir::Claim, key)
+                && let Some(token) = state.create_revision(key).filter(|it| is_wanted(*it))
+            {
+                by_token.entry(token).or_default().push(id.to_owned());
+            }
+        }
+        let delivery = |(fencing_token, ids)| QueueDelivery {
+            lease,
+            waiter: 0,
+            fencing_token,
+            ids,
         };
-        if held.is_empty() {
+        by_token.into_iter().map(delivery).collect()
+    }
+
+    /// Takes over the claims of a delivery that its lease still has. Resuming is not a new attempt.
+    pub(crate) async fn resume(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        mut delivery: QueueDelivery,
+        resumed: Resumed,
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
+        delivery.ids.retain(|id| {
+            let (claim, state) = (
+                self.keys.key(Dir::Claim, id),
+                coordinator.core().state().read(),
+            );
+            state.create_revision(&claim) == Some(delivery.fencing_token)
+                && state.lease_of(&claim) == Some(delivery.lease)
+        });
+        if delivery.ids.is_empty() {
             return Ok(Vec::new());
         }
-        held.sort();
-        // The call that made the claims may be on another member and about to release them.
-        let claims = held.iter().map(|job| self.keys.key(Dir::Claim, &job.id));
-        coordinator
-            .wait_queues
-            .take_over(claims, worker.lease)
-            .await?;
-        Ok(self.propose_claims(coordinator, worker, &held).await?.0)
+        let (queue, coordinator, caller) = (self.clone(), coordinator.clone(), caller.clone());
+        Detached::new(async move {
+            // The call that made the claims may be about to release them, which it does only if they were not rewritten.
+            let revision = queue
+                .attach(&coordinator, &caller, &delivery)
+                .await?
+                .revision;
+            let jobs = read_state(&coordinator, |state, values| {
+                state.delivered_jobs(&queue.keys, &delivery, values)
+            })?;
+            let own = |job| {
+                let claimed = queue.own(&coordinator, job, revision);
+                claimed.delivered();
+                if resumed == Resumed::Keep {
+                    claimed.key_ref.keep();
+                }
+                claimed
+            };
+            Ok(jobs.into_iter().map(own).collect())
+        })
+        .await
     }
 
-    /// Claims the candidates that are unchanged, and dead-letters those without attempts left. Returns the deliverable jobs
-    /// and the number of claims won.
-    async fn propose_claims(
+    /// Rewrites each claim of `delivery` that still has its fencing token, and attaches it to the delivery's lease. Each claim
+    /// is a nested transaction.
+    pub(super) async fn attach(
         &self,
         coordinator: &Coordinator,
-        worker: &Worker,
-        candidates: &[Candidate],
-    ) -> Result<(Vec<ClaimedJob>, usize), RpcError> {
-        let claimant = Claimant {
-            lease: worker.lease,
-            label: &worker.value,
-            counts_attempts: worker.attempts.is_some(),
+        caller: &Caller,
+        delivery: &QueueDelivery,
+    ) -> Result<Committed<TxnResponse>, RpcError> {
+        let rewrite = |id: &String| {
+            let key = self.keys.key(Dir::Claim, id);
+            let is_held = if_created(&key, delivery.fencing_token);
+            let put = txn::op(Request::RequestPut(PutRequest {
+                key,
+                lease: delivery.lease,
+                ignore_value: true,
+                ..PutRequest::default()
+            }));
+            txn::nested(txn::when(vec![is_held], vec![put]))
         };
-        let claims = candidates
-            .iter()
-            .map(|job| txn::nested(job.claim(&self.keys, claimant)));
-        let txn = txn::when(Vec::new(), claims.collect());
-        let committed = coordinator.core().propose(&worker.caller, txn).await?;
-        let (mut jobs, mut won) = (Vec::new(), 0);
-        for (index, candidate) in candidates.iter().enumerate() {
-            let claimed = response::nested(&committed.response, index)
-                .and_then(|response| candidate.claimed(response, committed.revision));
-            let Some(claimed) = claimed else { continue };
-            won += 1;
-            let claim = self.keys.key(Dir::Claim, &candidate.id);
-            let revisions = wait_queue::Claim {
-                create_revision: claimed.job.token,
-                mod_revision: committed.revision,
-                held_before: false,
-            };
-            let key_ref = coordinator.wait_queues.own(&claim, revisions);
-            // A resumed claim is not a new attempt.
-            if candidate.is_available()
-                && let Some(dead) = claimed.exhausted(worker.attempts, now())
-            {
-                let dead = vec![Finish::new(
-                    claimed.job,
-                    Disposition::Dead(dead),
-                    Vec::new(),
-                )];
-                self.finish(coordinator, &worker.caller, dead, |_| ())
-                    .await?;
-                key_ref.keep();
-                continue;
-            }
-            let job = claimed.into_proto();
-            jobs.push(ClaimedJob {
-                claim,
-                job,
-                key_ref,
-            });
-        }
-        Ok((jobs, won))
+        let txn = txn::when(Vec::new(), delivery.ids.iter().map(rewrite).collect());
+        let rpc = &coordinator.rpc;
+        rpc.write_planned(caller, txn, Priority::Release, 0).await
     }
 }

@@ -1,26 +1,72 @@
 //! The AcknowledgeJob(s), FailJob and ReturnJob RPCs.
+//!
+//! The dedup note of an emulated step is the call's response, as in releases without steps, so any member can serve a retry.
 
-use baton_proto::etcdserverpb::{RangeRequest, RequestOp};
-use baton_proto::log::Caller;
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{
+    Caller, QueueFinish, QueueFinished, QueueStep, QueueStepResult, QueueWrite,
+};
 use baton_proto::v1 as pb;
 use baton_proto::v1::job_result::Content;
-use baton_recipes_core::job_queue::policy::{BATCH_MAX, Backoff};
-use baton_recipes_core::job_queue::{
-    Dir, Disposition, Finish, HeldJob, JobMetadata, Shape, finish, id,
-};
-use baton_recipes_core::txn;
+use baton_recipes_core::job_queue::policy::{BATCH_MAX, ERROR_MAX};
+use baton_state_machine::{Remembered, Response};
 use bytes::Bytes;
 use prost::Message;
 
-use super::queue::{Queue, millis, now, random};
+use super::queue::Queue;
+use super::step::{Room, has_steps};
 use crate::base::chaos::{Mutant, planted};
-use crate::coordination::dedup::{part, with_note};
-use crate::coordination::{Coordinator, read};
-use crate::core::scan;
+use crate::base::core_thread;
+use crate::coordination::Coordinator;
+use crate::coordination::dedup::{after_partial_effect, part};
 use crate::rpc::error::RpcError;
 
+/// The outcome of acknowledgements.
+#[derive(Default)]
+pub(super) struct Acknowledged {
+    /// Number of jobs, including lost ones.
+    len: usize,
+    /// IDs of the jobs whose fencing token is stale.
+    pub lost: Vec<String>,
+    /// Revision of the last acknowledgement, or 0 if there was none.
+    pub revision: i64,
+}
+
+impl Acknowledged {
+    /// Interprets the result of a step that acknowledged a prefix of `acks`.
+    pub(super) fn of(acks: &[QueueFinish], result: &QueueStepResult) -> Self {
+        let lost = acks.iter().zip(&result.finished);
+        let lost = lost.filter(|(_, it)| it.is_lost && !planted(Mutant::LostUnsaid));
+        Self {
+            len: result.finished.len(),
+            lost: lost.map(|(ack, _)| ack.id.clone()).collect(),
+            revision: result.finished_at,
+        }
+    }
+
+    fn replay(acks: &[QueueFinish], first: Remembered) -> Option<Self> {
+        if let Some(Response::QueueStep(outcome)) = first.response {
+            return Some(Self::of(acks, &outcome.result));
+        }
+        let lost = pb::AcknowledgeJobsResponse::decode(first.note).ok()?.lost;
+        let len = acks.len().min(BATCH_MAX);
+        let revision = if lost.len() < len { first.revision } else { 0 };
+        Some(Self {
+            len,
+            lost,
+            revision,
+        })
+    }
+}
+
+/// Returns how many of `acks` fit into `room`.
+pub(super) fn fitting(mut room: Room, acks: &[QueueFinish]) -> usize {
+    let fits = |ack: &&QueueFinish| room.take(*ack, 1 + ack.results.len());
+    acks.iter().take_while(fits).count()
+}
+
 impl Queue {
-    /// Acknowledges jobs and writes their results. Returns the ids of the jobs whose fencing token is stale.
+    /// Acknowledges jobs and writes their results. Returns the IDs of the jobs whose fencing token is stale.
     pub(crate) async fn acknowledge(
         &self,
         coordinator: &Coordinator,
@@ -28,41 +74,75 @@ impl Queue {
         jobs: Vec<pb::DoneJob>,
     ) -> Result<Vec<String>, RpcError> {
         self.authorize(coordinator, caller)?;
-        let mut lost = Vec::new();
-        for (number, jobs) in jobs.chunks(BATCH_MAX).enumerate() {
-            let caller = part(caller, number);
-            let batch = self.acknowledge_batch(coordinator, &caller, jobs);
-            lost.extend(coordinator.deduplicate(&caller, batch).await?.lost);
-        }
-        Ok(lost)
+        let acks = self.parse_acks(coordinator, caller, jobs).await?;
+        Ok(self.commit_acks(coordinator, caller, &acks).await?.lost)
     }
 
-    async fn acknowledge_batch(
+    /// Validates all acknowledgements of a call, before any is committed.
+    pub(super) async fn parse_acks(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        jobs: &[pb::DoneJob],
-    ) -> Result<pb::AcknowledgeJobsResponse, RpcError> {
-        let (mut acks, mut lost) = (Vec::new(), Vec::new());
-        for job in jobs {
-            match self
-                .held(coordinator, caller, &job.id, job.fencing_token)
-                .await
-            {
-                Ok(held) => {
-                    let results = job.results.iter().cloned().map(put_result).collect();
-                    acks.push(Finish::new(held, Disposition::Ack, results));
-                }
-                Err(RpcError::JobNotHeld) if planted(Mutant::LostUnsaid) => {}
-                Err(RpcError::JobNotHeld) => lost.push(job.id.clone()),
-                Err(error) => return Err(error),
+        jobs: Vec<pb::DoneJob>,
+    ) -> Result<Vec<QueueFinish>, RpcError> {
+        core_thread::leave_to_visit(jobs.len()).await;
+        let room = self.room(coordinator, caller);
+        let parse = |job: pb::DoneJob| {
+            if job.results.len() > coordinator.rpc.limits.max_txn_ops {
+                return Err(RpcError::TooManyOps);
             }
-        }
-        let response = |lost_later: &[String]| pb::AcknowledgeJobsResponse {
-            lost: lost.iter().chain(lost_later).cloned().collect(),
+            let results = job.results.into_iter().map(parse_result);
+            let ack = QueueFinish {
+                id: job.id,
+                fencing_token: job.fencing_token,
+                results: results.collect::<Result<_, _>>()?,
+                ..QueueFinish::default()
+            };
+            match { room }.take(&ack, 1) {
+                true => Ok(ack),
+                false => Err(RpcError::RequestTooLarge),
+            }
         };
-        let lost_later = self.finish(coordinator, caller, acks, response).await?;
-        Ok(response(&lost_later))
+        jobs.into_iter().map(parse).collect()
+    }
+
+    /// Commits acknowledgements in as few steps as possible.
+    pub(super) async fn commit_acks(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        acks: &[QueueFinish],
+    ) -> Result<Acknowledged, RpcError> {
+        let mut all = Acknowledged::default();
+        let mut number = 0;
+        while all.len < acks.len() {
+            let (caller, rest) = (part(caller, number), &acks[all.len..]);
+            let work = async {
+                let len = match has_steps(coordinator) {
+                    true => fitting(self.room(coordinator, &caller), rest).max(1),
+                    false => rest.len().min(BATCH_MAX),
+                };
+                let step = QueueStep {
+                    finish: rest[..len].to_vec(),
+                    ..self.empty_step(coordinator)
+                };
+                let note = |result: Option<&QueueStepResult>| pb::AcknowledgeJobsResponse {
+                    lost: result.map_or(Vec::new(), |it| Acknowledged::of(rest, it).lost),
+                };
+                let outcome = self.step(coordinator, &caller, step, note).await?;
+                Ok(Acknowledged::of(rest, &outcome.result))
+            };
+            let replay = |first| Acknowledged::replay(rest, first);
+            let done = match coordinator.deduplicate_with(&caller, replay, work).await {
+                Err(error) if all.revision > 0 => return Err(after_partial_effect(error)),
+                done => done?,
+            };
+            all.len += done.len;
+            all.lost.extend(done.lost);
+            all.revision = all.revision.max(done.revision);
+            number += 1;
+        }
+        Ok(all)
     }
 
     /// Schedules a retry of a failed job, or dead-letters it after its last attempt.
@@ -70,146 +150,87 @@ impl Queue {
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        request: &pb::FailJobRequest,
+        request: pb::FailJobRequest,
     ) -> Result<pb::FailJobResponse, RpcError> {
-        self.authorize(coordinator, caller)?;
-        let (id, token) = (&request.id, request.fencing_token);
-        let mut job = self.held(coordinator, caller, id, token).await?;
-        if let Some(payload) = &mut job.plain_payload {
-            let entry = read(coordinator, caller, &self.keys.key(Dir::Job, id)).await?;
-            *payload = entry.ok_or(RpcError::JobNotHeld)?.value;
-        }
-        let dead = job.is_last_attempt(Some(request.attempts).filter(|max| *max > 0));
-        let (disposition, retry_ms) = if dead {
-            (job.dead_letter(&request.reason, now()), 0)
-        } else {
-            let backoff = || millis(Backoff::default().delay(job.attempt, random(coordinator)));
-            let delay = request.retry_ms.unwrap_or_else(backoff);
-            (
-                job.retry(&request.reason, now().saturating_add(delay)),
-                delay,
-            )
+        let failure = QueueFinish {
+            id: request.id,
+            fencing_token: request.fencing_token,
+            action: Action::Fail.into(),
+            results: Vec::new(),
+            reason: request.reason.chars().take(ERROR_MAX).collect(),
+            attempts: request.attempts,
+            retry_ms: request.retry_ms,
         };
-        let response = pb::FailJobResponse { dead, retry_ms };
-        let failed = vec![Finish::new(job, disposition, Vec::new())];
-        let lost = self
-            .finish(coordinator, caller, failed, |_| response)
-            .await?;
-        lost.is_empty()
-            .then_some(response)
-            .ok_or(RpcError::JobNotHeld)
+        let response = |finished: &QueueFinished| pb::FailJobResponse {
+            dead: finished.is_dead,
+            retry_ms: finished.retry_ms,
+        };
+        self.finish_one(coordinator, caller, failure, response)
+            .await
     }
 
-    /// Puts a job back at its old position.
+    /// Puts a job back at its old position, without counting the attempt.
     pub(crate) async fn release(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        id: &str,
-        fencing_token: i64,
-    ) -> Result<(), RpcError> {
+        request: pb::ReturnJobRequest,
+    ) -> Result<pb::ReturnJobResponse, RpcError> {
+        let release = QueueFinish {
+            id: request.id,
+            fencing_token: request.fencing_token,
+            action: Action::Return.into(),
+            ..QueueFinish::default()
+        };
+        let response = |_: &QueueFinished| pb::ReturnJobResponse {};
+        self.finish_one(coordinator, caller, release, response)
+            .await
+    }
+
+    /// Ends one claim, or fails if the claim is lost.
+    async fn finish_one<A: Message + Default>(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        finish: QueueFinish,
+        response: impl Fn(&QueueFinished) -> A,
+    ) -> Result<A, RpcError> {
         self.authorize(coordinator, caller)?;
-        let job = self.held(coordinator, caller, id, fencing_token).await?;
-        let mut txn = job.release(&self.keys);
-        txn.failure.push(txn::range(RangeRequest {
-            key: self.keys.key(Dir::Claim, id),
-            keys_only: true,
-            ..RangeRequest::default()
-        }));
-        match coordinator.rpc.write(caller, txn).await?.succeeded {
-            true => Ok(()),
-            false => Err(RpcError::JobNotHeld),
-        }
-    }
-
-    /// Looks up the job that is claimed with this fencing token. The payload of a plain job is left empty.
-    async fn held(
-        &self,
-        coordinator: &Coordinator,
-        caller: &Caller,
-        id: &str,
-        token: i64,
-    ) -> Result<HeldJob, RpcError> {
-        // Token 0 would match a missing claim.
-        if !id::is_valid(id) || token <= 0 {
-            return Err(RpcError::JobNotHeld);
-        }
-        let core = coordinator.core();
-        let [claim, attempt, plain] =
-            [Dir::Claim, Dir::Attempt, Dir::Job].map(|dir| self.keys.key(dir, id));
-        let is_held = || core.state().read().create_revision(&claim) == Some(token);
-        if !is_held() {
-            // This member may lag.
-            core.read_barrier().await?;
-            if !is_held() {
-                return Err(RpcError::JobNotHeld);
-            }
-        }
-        let [is_plain, has_attempt] = {
-            let state = core.state().read();
-            [&plain, &attempt].map(|key| state.create_revision(key).is_some())
+        let respond = |result: &QueueStepResult| {
+            let finished = result.finished.first().filter(|it| !it.is_lost);
+            finished.map(&response)
         };
-        let metadata = match is_plain {
-            true => JobMetadata::default(),
-            false => {
-                let entry = read(coordinator, caller, &self.keys.key(Dir::Item, id)).await?;
-                JobMetadata::decode(&entry.ok_or(RpcError::JobNotHeld)?.value)
-            }
+        let work = async {
+            let step = QueueStep {
+                finish: vec![finish],
+                ..self.empty_step(coordinator)
+            };
+            let note =
+                |result: Option<&QueueStepResult>| result.and_then(respond).unwrap_or_default();
+            let outcome = self.step(coordinator, caller, step, note).await?;
+            Ok(respond(&outcome.result))
         };
-        let attempt = match has_attempt {
-            true => read(coordinator, caller, &attempt).await?,
-            false => None,
+        let replay = |first: Remembered| match first.response {
+            Some(Response::QueueStep(outcome)) => Some(respond(&outcome.result)),
+            // An emulated step that wrote nothing.
+            Some(Response::Txn(txn)) if txn.responses.is_empty() => Some(None),
+            _ => A::decode(first.note).ok().map(Some),
         };
-        let payload = is_plain.then(Bytes::new);
-        Ok(HeldJob::new(
-            id.to_owned(),
-            token,
-            payload,
-            metadata,
-            attempt.as_ref(),
-        ))
-    }
-
-    /// Finishes, in one transaction, the jobs that are still claimed, and returns the ids of the others. `note` turns those ids
-    /// into the response that a retry of the call gets.
-    pub(super) async fn finish<N: Message>(
-        &self,
-        coordinator: &Coordinator,
-        caller: &Caller,
-        mut jobs: Vec<Finish>,
-        note: impl Fn(&[String]) -> N,
-    ) -> Result<Vec<String>, RpcError> {
-        let mut lost = Vec::new();
-        while !jobs.is_empty() {
-            for job in &mut jobs {
-                if let Some(request) = job.successor_request(&self.keys) {
-                    let (group, revision) =
-                        scan::range(coordinator.core(), caller, &request).await?;
-                    job.set_successor(&self.keys, &group.kvs, revision);
-                }
-            }
-            let txn = finish(&self.keys, &jobs, Shape::Server);
-            let caller = with_note(caller, &note(&lost));
-            let response = coordinator.rpc.write(&caller, txn).await?;
-            if response.succeeded {
-                break;
-            }
-            for (index, job) in std::mem::take(&mut jobs).into_iter().enumerate() {
-                match job.is_lost(&response, index) {
-                    true => lost.push(job.job.id),
-                    false => jobs.push(job),
-                }
-            }
-        }
-        Ok(lost)
+        let response = coordinator.deduplicate_with(caller, replay, work).await?;
+        response.ok_or(RpcError::JobNotHeld)
     }
 }
 
-fn put_result(result: pb::JobResult) -> RequestOp {
-    let value = match result.content {
-        Some(Content::Text(text)) => text.into(),
-        Some(Content::Data(data)) => data,
-        None => Bytes::new(),
-    };
-    txn::put(&result.key.into(), value, 0)
+fn parse_result(result: pb::JobResult) -> Result<QueueWrite, RpcError> {
+    if result.key.is_empty() {
+        return Err(RpcError::KeyNotProvided);
+    }
+    Ok(QueueWrite {
+        key: result.key.into(),
+        value: match result.content {
+            Some(Content::Text(text)) => text.into(),
+            Some(Content::Data(data)) => data,
+            None => Bytes::new(),
+        },
+    })
 }

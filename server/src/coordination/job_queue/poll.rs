@@ -1,275 +1,562 @@
-//! The TakeJobs and ExtendJobs RPCs, for workers that long-poll. The claims' lease acts as the visibility timeout: once the call
-//! has returned, only the worker renews it.
+//! The NextJobs and TakeJobs RPCs, for workers that long-poll.
+//!
+//! On a busy queue, a call is one step, which acknowledges and claims. If that step finds no job, the call may wait and propose
+//! further steps. The steps of a call with a request ID are numbered [parts](part), and the state machine applies each part
+//! once. A retry [replays](super::record) the parts in order, so it finds exactly the claims of its own call.
 
 use std::future::pending;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::TxnRequest;
-use baton_proto::log::Caller;
+use baton_proto::log::{Caller, QueueClaim, QueueFinish};
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::Policy;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_state_machine::Remembered;
-use bytes::Bytes;
-use prost::Message;
+use baton_recipes_core::txn;
+use baton_state_machine::Access;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tonic::Response;
+use tonic::{Code, Response};
 
-use super::claim::{ClaimedJob, Worker};
-use super::queue::Queue;
-use crate::base::core_thread::pausable;
+use super::claim::{Claimed, ClaimedJob, Resumed};
+use super::detached::Detached;
+use super::finish::{Acknowledged, fitting};
+use super::handoff;
+use super::idle::{IdleWorker, Turn};
+use super::queue::{Queue, without_id};
+use super::record::{ABANDONED, Record};
+use super::step::has_steps;
+use super::visibility::Visibility;
 use crate::coordination::Coordinator;
 use crate::coordination::acquire::{Kind, Waiting};
-use crate::coordination::dedup::with_note;
+use crate::coordination::dedup::{after_partial_effect, part, with_note};
 use crate::coordination::duplicate_calls::CallAttempt;
-use crate::coordination::session::Session;
-use crate::coordination::wait_queue::Position;
+use crate::coordination::wait_queue::{KeyRef, Position, Waiter};
+use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 use crate::rpc::receipt::Receipt;
 
-/// Default visibility timeout.
-const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
+/// The part for acknowledgements that cannot share a step with the claim.
+const SEPARATE_ACKS: usize = usize::MAX;
 
-/// The start of a TakeJobs call. A retry resumes the claims that `lease` has made after `revision`.
-struct Start {
-    lease: i64,
-    revision: i64,
-    /// `None` in a retry.
-    session: Option<Session>,
-}
-
-/// Records the lease as the call's dedup note, before any job is claimed.
-async fn record_start(
-    identified: &Caller,
-    coordinator: &Coordinator,
-    session: Session,
-) -> Result<Start, RpcError> {
-    let lease = session.lease;
-    let mut revision = 0;
-    if identified.call.is_some() {
-        let caller = with_note(identified, &lease);
-        let start = coordinator
-            .rpc
-            .write(&caller, TxnRequest::default())
-            .await?;
-        revision = start.header.map_or(0, |header| header.revision);
-    }
-    Ok(Start {
-        lease,
-        revision,
-        session: Some(session),
-    })
-}
-
-/// Recovers the start of a call from its dedup note.
-fn replay_start(first: Remembered) -> Option<Option<Start>> {
-    let lease = i64::decode(first.note).ok()?;
-    Some(Some(Start {
-        lease,
-        revision: first.revision,
-        session: None,
-    }))
-}
-
-/// Claims jobs, and releases them again if the response cannot be sent.
+/// Serves TakeJobs, which is NextJobs without acknowledgements.
 pub(crate) async fn take(
     coordinator: &Coordinator,
     identified: Caller,
     request: pb::TakeJobsRequest,
 ) -> Result<Response<pb::TakeJobsResponse>, RpcError> {
-    let caller = Caller {
-        retry_id: Bytes::new(),
-        call: None,
-        ..identified.clone()
-    };
-    let queue = Queue::new(request.queue)?;
-    queue.authorize(coordinator, &caller)?;
-    let max_jobs = usize::try_from(request.most)
-        .unwrap_or(BATCH_MAX)
-        .clamp(1, BATCH_MAX);
-    let mut reply = pb::TakeJobsResponse {
+    let request = pb::NextJobsRequest {
+        queue: request.queue,
+        most: Some(request.most.max(1)),
+        wait_ms: request.wait_ms,
+        time_limit_ms: request.time_limit_ms,
         session: request.session,
-        ..pb::TakeJobsResponse::default()
+        attempts: request.attempts,
+        value: request.value,
+        ..pb::NextJobsRequest::default()
     };
-    let limit = match request.time_limit_ms {
-        0 => DEFAULT_TIME_LIMIT_MS,
-        millis => millis,
+    let response = next(coordinator, identified, request).await?;
+    Ok(response.map(|next| pb::TakeJobsResponse {
+        jobs: next.jobs,
+        session: next.session,
+        safe_ms: next.safe_ms,
+    }))
+}
+
+/// Acknowledges and claims jobs. Returns the claimed jobs to the queue if the response cannot be sent.
+pub(crate) async fn next(
+    coordinator: &Coordinator,
+    identified: Caller,
+    mut request: pb::NextJobsRequest,
+) -> Result<Response<pb::NextJobsResponse>, RpcError> {
+    let queue = Queue::new(std::mem::take(&mut request.queue))?;
+    let caller = without_id(&identified);
+    queue.authorize_worker(coordinator, &caller)?;
+    if (request.client_renews || request.abandon) && !has_steps(coordinator) {
+        return Err(RpcError::QueueStepsUnsupported);
+    }
+    let acks = std::mem::take(&mut request.acknowledge);
+    let acks = queue.parse_acks(coordinator, &identified, acks).await?;
+    let mut poll = Poll {
+        coordinator,
+        queue: &queue,
+        visibility: Visibility::new(coordinator, &queue, caller, &request),
+        claim: QueueClaim {
+            label: request.value.into(),
+            most: request.most.unwrap_or(1).min(BATCH_MAX as u32),
+            attempts: request.attempts,
+            ..QueueClaim::default()
+        },
+        wait: Duration::from_millis(request.wait_ms.into()),
+        identified,
+        number: 0,
+        is_retry: false,
+        may_find_more: false,
+        acknowledged: Acknowledged::default(),
+        policy: None,
     };
-    let starting = async {
-        // This member may lag. If the queue is still empty after a read barrier, respond without granting a lease.
-        if !queue.has_work(coordinator, &caller).await? {
-            coordinator.core().read_barrier().await?;
-            if request.wait_ms == 0 && !queue.has_work(coordinator, &caller).await? {
-                return Ok(None);
+    let claimed = match request.abandon {
+        true => Box::pin(poll.abandon(&acks)).await,
+        false => poll.run(&acks).await,
+    };
+    match claimed {
+        Ok(claimed) => poll.respond(claimed),
+        Err(error) if poll.acknowledged.revision == 0 || error == RpcError::SupersededByRetry => {
+            Err(error)
+        }
+        Err(error) if error.wire().0 == Code::Unavailable => Err(after_partial_effect(error)),
+        // The acknowledgements are committed, so the call has succeeded. The next call reports the error.
+        Err(_) => poll.respond(Vec::new()),
+    }
+}
+
+/// One attempt of a call.
+struct Poll<'a> {
+    coordinator: &'a Coordinator,
+    queue: &'a Queue,
+    /// The caller with its request ID, if any.
+    identified: Caller,
+    visibility: Visibility<'a>,
+    /// The claim, without its lease.
+    claim: QueueClaim,
+    wait: Duration,
+    /// Number of the next part.
+    number: usize,
+    is_retry: bool,
+    /// Whether another step may find a job although the last one did not.
+    may_find_more: bool,
+    acknowledged: Acknowledged,
+    /// The policy that the last step saw.
+    policy: Option<Policy>,
+}
+
+impl Poll<'_> {
+    async fn run(&mut self, mut acks: &[QueueFinish]) -> Result<Vec<ClaimedJob>, RpcError> {
+        if !self.can_combine(acks) {
+            self.acknowledge_separately(std::mem::take(&mut acks))
+                .await?;
+        }
+        let mut jobs = Vec::new();
+        if self.has_lost_first_part()? {
+            (self.number, self.is_retry, self.may_find_more) = (1, true, true);
+        } else if !acks.is_empty() || self.needs_first_step().await? {
+            jobs = self.step(acks, Turn::Claim).await?;
+        }
+        if !jobs.is_empty() || self.claim.most == 0 {
+            return Ok(jobs);
+        }
+        Box::pin(self.keep_trying()).await
+    }
+
+    /// Whether `acks` can share a step with the claim.
+    fn can_combine(&self, acks: &[QueueFinish]) -> bool {
+        let mut room = self.queue.room(self.coordinator, &self.identified);
+        has_steps(self.coordinator)
+            && room.take(&self.own_claim(), 0)
+            && fitting(room, acks) == acks.len()
+    }
+
+    async fn acknowledge_separately(&mut self, acks: &[QueueFinish]) -> Result<(), RpcError> {
+        let caller = part(&self.identified, SEPARATE_ACKS);
+        self.acknowledged =
+            Box::pin(self.queue.commit_acks(self.coordinator, &caller, acks)).await?;
+        Ok(())
+    }
+
+    /// Whether the call has waited for so long that the cluster remembers its claim, but no longer its first step.
+    fn has_lost_first_part(&self) -> Result<bool, RpcError> {
+        Ok(!self.wait.is_zero() && self.recall(1)?.is_some() && self.recall(0)?.is_none())
+    }
+
+    /// Whether a call without acknowledgements has a reason to commit a step before it responds or waits.
+    async fn needs_first_step(&self) -> Result<bool, RpcError> {
+        if self.claim.most == 0 {
+            return Ok(false);
+        }
+        if self.queue.claimable(self.coordinator, 1)? > 0 {
+            return Ok(true);
+        }
+        if !self.wait.is_zero() {
+            // The step tells a retry that it is one, and which lease to use.
+            return Ok(self.identified.call.is_some());
+        }
+        // This member may lag.
+        Box::pin(self.coordinator.core().read_barrier()).await?;
+        Ok(self.queue.claimable(self.coordinator, 1)? > 0 || self.recall(0)?.is_some())
+    }
+
+    fn recall(&self, number: usize) -> Result<Option<Record>, RpcError> {
+        Record::recall(self.coordinator, &self.identified, number)
+    }
+
+    fn own_claim(&self) -> QueueClaim {
+        QueueClaim {
+            lease: self.visibility.lease,
+            ..self.claim.clone()
+        }
+    }
+
+    /// Commits the next part, or replays it if another attempt has committed it.
+    async fn step(
+        &mut self,
+        acks: &[QueueFinish],
+        turn: Turn,
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
+        if matches!(turn, Turn::Handoff(_)) || self.recall(self.number)?.is_none() {
+            let error = match self.commit(acks, turn).await {
+                Ok(jobs) => return Ok(jobs),
+                Err(error) => error,
+            };
+            if self.recall(self.number)?.is_none() {
+                return Err(error);
             }
         }
-        let session = open(coordinator, &caller, request.session, limit).await?;
-        record_start(&identified, coordinator, session)
-            .await
-            .map(Some)
-    };
-    let start = coordinator
-        .deduplicate_with(&identified, replay_start, starting)
-        .await?;
-    let Some(start) = start else {
-        return Ok(Response::new(reply));
-    };
-    let is_first = start.session.is_some();
-    let mut session = match start.session {
-        Some(session) => session,
-        None => open(coordinator, &caller, start.lease, limit).await?,
-    };
-    let mut worker = Worker {
-        lease: session.lease,
-        value: request.value.into(),
-        attempts: (request.attempts > 0).then_some(request.attempts),
-        caller,
-    };
-    let attempt = CallAttempt::register(coordinator, &identified, session.lease, is_first).await?;
-    let superseded = async {
-        match &attempt {
-            Some(attempt) => attempt.superseded().await,
-            None => pending().await,
+        match self.recall(self.number)? {
+            Some(Record::Abandoned) => Err(RpcError::SupersededByRetry),
+            Some(record) => Box::pin(self.replay(record, acks)).await,
+            None => Err(RpcError::AnswerTooLong),
         }
-    };
-    let mut claimed = match identified.call {
-        Some(_) => {
-            queue
-                .resume_since(coordinator, &worker, start.revision)
-                .await?
-        }
-        None => Vec::new(),
-    };
-    if claimed.is_empty() {
-        claimed = claim_detached(coordinator, &queue, &worker, max_jobs).await?;
     }
-    if claimed.is_empty() && request.wait_ms > 0 {
-        let timeout = Duration::from_millis(request.wait_ms.into());
-        let waiting = Waiting::new(Kind::Queue);
-        worker.caller = coordinator.established(&worker.caller)?;
-        let denied = coordinator.until_denied(|state| queue.may_write(state, &worker.caller));
-        // A separate task, because this call is paused while a long entry is applied. Dropping the set aborts it.
-        let (mut renewing, for_renewals) = (JoinSet::new(), coordinator.clone());
-        renewing.spawn(async move { session.keep(&for_renewals, || {}).await });
-        claimed = tokio::select! {
-            biased;
-            claimed = wait(coordinator, &queue, &worker, max_jobs) => claimed?,
-            error = denied => return Err(error),
-            () = superseded => return Err(RpcError::SupersededByRetry),
-            () = sleep(timeout) => Vec::new(),
-            // The lease has ended. The next call gets a new one.
-            _ = renewing.join_next() => {
-                reply.session = 0;
-                return Ok(Response::new(reply));
+
+    async fn commit(
+        &mut self,
+        acks: &[QueueFinish],
+        turn: Turn,
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
+        let (claimed, is_alive) = match turn {
+            Turn::Claim => self.propose(acks).await?,
+            Turn::Handoff(handoff) => {
+                let (claimed, is_alive) =
+                    tokio::join!(biased; handoff::receive(handoff), self.visibility.renew());
+                let claimed = claimed?;
+                if claimed.jobs.is_empty() {
+                    return Ok(Vec::new());
+                }
+                self.number += 1;
+                (claimed, is_alive)
             }
         };
-        waiting.granted();
-        // The visibility timeout starts now.
-        session = Session::open(coordinator, &worker.caller, worker.lease, limit).await?;
-    }
-    if attempt.as_ref().is_some_and(CallAttempt::is_superseded) {
-        return Err(RpcError::SupersededByRetry);
-    }
-    reply.session = session.lease;
-    reply.safe_ms = millis(session.safe_for());
-    let (claims, jobs): (Vec<_>, _) = claimed
-        .into_iter()
-        .map(|claimed| (claimed.key_ref, claimed.job))
-        .unzip();
-    reply.jobs = jobs;
-    let mut response = Response::new(reply);
-    response.extensions_mut().insert(Receipt::new(move || {
-        for claim in &claims {
-            claim.keep();
+        if !acks.is_empty() {
+            self.acknowledged = Acknowledged::of(acks, &claimed.result);
         }
-    }));
-    Ok(response)
-}
-
-/// Renews the lease of all jobs claimed with this session. Returns for how many milliseconds the claims are guaranteed.
-pub(crate) async fn extend(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    session: i64,
-) -> Result<u32, RpcError> {
-    if session == 0 {
-        return Err(RpcError::LeaseNotFound);
+        self.policy = Some(claimed.policy);
+        let is_alive = is_alive?;
+        self.may_find_more = claimed.result.is_incomplete || !is_alive;
+        // The leader is about to revoke a lease that it does not renew, so its jobs are returned and claimed again.
+        Ok(if is_alive { claimed.jobs } else { Vec::new() })
     }
-    let session = Session::open(coordinator, caller, session, 0).await?;
-    Ok(millis(session.safe_for()))
-}
 
-/// Renews the session of an earlier call, or opens a new one if there is none or it has expired.
-async fn open(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    session: i64,
-    limit: u32,
-) -> Result<Session, RpcError> {
-    let opened = match Session::open(coordinator, caller, session, limit).await {
-        Err(RpcError::LeaseNotFound) if session != 0 => {
-            Session::open(coordinator, caller, 0, limit).await
+    /// Proposes a step, and meanwhile renews the lease. Also returns the result of the renewal.
+    async fn propose(
+        &mut self,
+        acks: &[QueueFinish],
+    ) -> Result<(Claimed, Result<bool, RpcError>), RpcError> {
+        let (coordinator, queue) = (self.coordinator, self.queue);
+        if self.claim.most == 0 {
+            let claimed = queue.claim(coordinator, self.identified.clone(), acks.to_vec(), None, 0);
+            return Ok((claimed.await?, Ok(true)));
         }
-        opened => opened,
-    };
-    opened.map_err(|error| match error {
-        RpcError::TtlTooShort => RpcError::VisibilityTimeoutTooShort,
-        error => error,
-    })
-}
+        loop {
+            self.visibility.prepare(acks.len()).await?;
+            let caller = match has_steps(coordinator) {
+                true => part(&self.identified, self.number).into_owned(),
+                false => Box::pin(self.record_start()).await?,
+            };
+            let is_identified = caller.call.is_some();
+            // A step with an empty note is remembered only if it claims, so a long wait uses up no parts.
+            let note = if self.number == 0 {
+                self.visibility.lease
+            } else {
+                0
+            };
+            let claiming = queue.claim(
+                coordinator,
+                caller,
+                acks.to_vec(),
+                Some(self.own_claim()),
+                note,
+            );
+            match tokio::join!(biased; claiming, self.visibility.renew()) {
+                (Err(RpcError::LeaseNotFound), _) if !self.visibility.client_renews => {
+                    self.visibility.set(0)
+                }
+                (claimed, is_alive) => {
+                    let claimed = claimed?;
+                    self.number +=
+                        usize::from(is_identified && (note != 0 || !claimed.jobs.is_empty()));
+                    return Ok((claimed, is_alive));
+                }
+            }
+        }
+    }
 
-/// Claims jobs in a task, which releases them if the call has been cancelled in the meantime.
-async fn claim_detached(
-    coordinator: &Coordinator,
-    queue: &Queue,
-    worker: &Worker,
-    max_jobs: usize,
-) -> Result<Vec<ClaimedJob>, RpcError> {
-    let (coordinator, queue, worker) = (coordinator.clone(), queue.clone(), worker.clone());
-    let task = tokio::spawn(pausable(async move {
-        queue.claim(&coordinator, &worker, max_jobs).await
-    }));
-    task.await.unwrap_or(Err(RpcError::Stopped))
-}
+    /// Records the call's lease before its first emulated step, which cannot be remembered. Returns the caller for such steps.
+    async fn record_start(&mut self) -> Result<Caller, RpcError> {
+        if self.number == 0 && self.identified.call.is_some() {
+            let caller = with_note(&self.identified, &self.visibility.lease);
+            self.coordinator
+                .rpc
+                .write(&caller, TxnRequest::default())
+                .await?;
+            self.number = 1;
+        }
+        Ok(without_id(&self.identified))
+    }
 
-/// Joins the wait queue and waits for jobs.
-async fn wait(
-    coordinator: &Coordinator,
-    queue: &Queue,
-    worker: &Worker,
-    max_jobs: usize,
-) -> Result<Vec<ClaimedJob>, RpcError> {
-    let position = Position::exclusive(queue.line().as_bytes(), worker.lease);
-    let value = Some(worker.value.clone());
-    coordinator
-        .admit_waiter(&position.key, value.as_ref())
-        .await?;
-    // The lease may still have a waiter key from a call whose member stopped. This call takes the key over, in a task so that
-    // the key is removed even if the call is cancelled.
-    let (wait_queues, for_task) = (coordinator.wait_queues.clone(), worker.clone());
-    let entering = tokio::spawn(pausable(async move {
-        let Worker { caller, lease, .. } = for_task;
-        wait_queues
-            .take_over([position.key.clone()].into_iter(), lease)
+    /// Adopts the outcome of a part that another attempt has committed. Returns the jobs that it still claims.
+    async fn replay(
+        &mut self,
+        record: Record,
+        acks: &[QueueFinish],
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
+        let (coordinator, queue) = (self.coordinator, self.queue);
+        (self.is_retry, self.may_find_more) = (true, true);
+        self.number += 1;
+        let (lease, deliveries) = match record {
+            Record::Abandoned => return Ok(Vec::new()),
+            Record::Step { lease, result } => {
+                if !acks.is_empty() {
+                    self.acknowledged = Acknowledged::of(acks, &result);
+                }
+                (lease, result.deliveries)
+            }
+            Record::Start { lease, revision } => {
+                if !acks.is_empty() {
+                    self.acknowledge_separately(acks).await?;
+                }
+                (
+                    lease,
+                    queue.claims_of(coordinator, lease, |token| token > revision),
+                )
+            }
+        };
+        if self.claim.most == 0 {
+            return Ok(Vec::new());
+        }
+        self.visibility.set(lease);
+        let (caller, mut jobs) = (without_id(&self.identified), Vec::new());
+        if self.visibility.renew().await? {
+            for delivery in deliveries {
+                jobs.extend(
+                    queue
+                        .resume(coordinator, &caller, delivery, Resumed::Keep)
+                        .await?,
+                );
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// Proposes further steps after one that found no job.
+    async fn keep_trying(&mut self) -> Result<Vec<ClaimedJob>, RpcError> {
+        let coordinator = self.coordinator;
+        let mut attempt = None;
+        if !self.wait.is_zero() {
+            self.visibility.prepare(0).await?;
+            let (lease, is_first) = (self.visibility.lease, !self.is_retry);
+            attempt = CallAttempt::register(coordinator, &self.identified, lease, is_first).await?;
+        }
+        let mut jobs = Vec::new();
+        while jobs.is_empty() && self.may_find_more {
+            jobs = self.step(&[], Turn::Claim).await?;
+        }
+        if jobs.is_empty() && !self.wait.is_zero() {
+            let waiting = Waiting::new(Kind::Queue);
+            jobs = self.wait(attempt.as_ref()).await?;
+            waiting.granted();
+        }
+        match attempt.as_ref().is_some_and(CallAttempt::is_superseded) {
+            true => Err(RpcError::SupersededByRetry),
+            false => Ok(jobs),
+        }
+    }
+
+    /// Joins the wait queue and waits for jobs.
+    async fn wait(
+        &mut self,
+        attempt: Option<&CallAttempt<'_>>,
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
+        let (coordinator, queue) = (self.coordinator, self.queue);
+        let timeout = sleep(self.wait);
+        if !self.visibility.renew().await? {
+            self.visibility.prepare(0).await?;
+        }
+        // A separate task, because this call is paused while a long entry is applied. Dropping the set aborts it.
+        let mut renewing = JoinSet::new();
+        if let Some(session) = self.visibility.session.clone() {
+            let coordinator = coordinator.clone();
+            renewing.spawn(async move { session.keep(&coordinator, || {}).await });
+        }
+        let waiter = match self.enter().await {
+            Err(RpcError::LeaseNotFound) => return self.lease_ended(),
+            waiter => waiter?,
+        };
+        let idle = IdleWorker::new(coordinator, queue, waiter);
+        self.identified = coordinator.established(&self.identified)?;
+        let caller = without_id(&self.identified);
+        self.visibility.caller = caller.clone();
+        let denied = coordinator.until_denied(|state| queue.may_work(state, &caller));
+        let superseded = async {
+            match attempt {
+                Some(attempt) => attempt.superseded().await,
+                None => pending().await,
+            }
+        };
+        tokio::pin!(timeout, denied, superseded);
+        loop {
+            let mut claim = self.own_claim();
+            if self.identified.call.is_some() {
+                claim.caller = Some(part(&self.identified, self.number).into_owned());
+            }
+            let turn = async {
+                // Another attempt may have committed the part while this one was joining the wait queue.
+                match self.recall(self.number)? {
+                    Some(_) => Ok(Some(Turn::Claim)),
+                    None => idle.turn(claim).await,
+                }
+            };
+            let turn = tokio::select! {
+                biased;
+                error = &mut denied => return Err(error),
+                () = &mut superseded => return Err(RpcError::SupersededByRetry),
+                turn = turn => turn?,
+                () = &mut timeout => None,
+                Some(_) = renewing.join_next() => return self.lease_ended(),
+            };
+            let Some(turn) = turn else { break };
+            let jobs = self.step(&[], turn).await?;
+            if !jobs.is_empty() {
+                return Ok(jobs);
+            }
+            if timeout.is_elapsed() {
+                break;
+            }
+        }
+        drop(idle);
+        self.policy = None;
+        // Another attempt may have claimed with this call's key.
+        if self.recall(self.number)?.is_some() {
+            return self.step(&[], Turn::Claim).await;
+        }
+        let exists = coordinator
+            .core()
+            .state()
+            .read()
+            .lease(self.visibility.lease)
+            .is_some();
+        match exists && self.visibility.renew().await? {
+            true => Ok(Vec::new()),
+            false => self.lease_ended(),
+        }
+    }
+
+    /// Ends a wait whose lease is gone. The next call gets a new lease, unless the client manages it.
+    fn lease_ended(&mut self) -> Result<Vec<ClaimedJob>, RpcError> {
+        if self.visibility.client_renews {
+            return Err(RpcError::LeaseNotFound);
+        }
+        self.visibility.set(0);
+        Ok(Vec::new())
+    }
+
+    fn position(&self) -> Position {
+        Position::exclusive(self.queue.line().as_bytes(), self.visibility.lease)
+    }
+
+    async fn enter(&self) -> Result<Waiter, RpcError> {
+        let (position, lease) = (self.position(), self.visibility.lease);
+        let value = Some(self.claim.label.clone());
+        let (wait_queues, caller) = (
+            self.coordinator.wait_queues.clone(),
+            without_id(&self.identified),
+        );
+        let cost = pair_cost(position.key.len() + self.claim.label.len());
+        let _seat = self
+            .coordinator
+            .rpc
+            .admit_acquisition(&caller, cost)
             .await?;
-        let waiter = wait_queues.enter_for_call(&caller, vec![position], lease, value);
-        Ok::<_, RpcError>(waiter.await?)
-    }));
-    let waiter = entering.await.map_err(|_| RpcError::Stopped)??;
-    let on_standby = queue.turn(coordinator, worker, &waiter, max_jobs).await?;
-    if !on_standby.is_empty() {
-        return Ok(on_standby);
+        // The lease may still have a key from a call whose member stopped. This call takes the key over, and removes it even if
+        // the call is cancelled.
+        Detached::new(async move {
+            wait_queues
+                .take_over([position.key.clone()].into_iter(), lease)
+                .await?;
+            Ok(wait_queues
+                .enter_for_call(&caller, vec![position], lease, value)
+                .await?)
+        })
+        .await
     }
-    let listener = queue.listen(coordinator, &worker.caller);
-    loop {
-        let claimed = claim_detached(coordinator, queue, worker, max_jobs).await?;
-        if !claimed.is_empty() {
-            return Ok(claimed);
-        }
-        listener.next().await?;
-    }
-}
 
-fn millis(time: Duration) -> u32 {
-    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+    /// Replays the call's parts, and fills the next one so that no attempt can commit it. Returns the jobs that the call claims.
+    async fn abandon(&mut self, mut acks: &[QueueFinish]) -> Result<Vec<ClaimedJob>, RpcError> {
+        let rpc = &self.coordinator.rpc;
+        if self.identified.call.is_none() {
+            return Err(RpcError::InvalidQueueRequest(
+                "`abandon` needs the baton-request-id of the call to abandon".into(),
+            ));
+        }
+        if !self.can_combine(acks) {
+            self.acknowledge_separately(std::mem::take(&mut acks))
+                .await?;
+        }
+        let mut jobs = Vec::new();
+        loop {
+            let Some(record) = self.recall(self.number)? else {
+                let caller = part(&self.identified, self.number);
+                let written = rpc
+                    .write(&with_note(&caller, &ABANDONED), TxnRequest::default())
+                    .await;
+                if self.recall(self.number)?.is_none() {
+                    return Err(written.err().unwrap_or(RpcError::AnswerTooLong));
+                }
+                continue;
+            };
+            // The cluster may have forgotten the first part of a call that is still waiting.
+            let is_last = record == Record::Abandoned && (self.number > 0 || self.wait.is_zero());
+            jobs.extend(self.replay(record, std::mem::take(&mut acks)).await?);
+            if is_last {
+                break;
+            }
+        }
+        let (key, caller) = (self.position().key, without_id(&self.identified));
+        // An attempt that joins the wait queue later finds the record, and leaves by itself.
+        if !self.wait.is_zero()
+            && self
+                .coordinator
+                .core()
+                .state()
+                .read()
+                .create_revision(&key)
+                .is_some()
+        {
+            rpc.check_lease(&caller, Access::Write, self.visibility.lease)?;
+            rpc.write(&caller, txn::when(Vec::new(), vec![txn::delete(&key)]))
+                .await?;
+        }
+        Ok(jobs)
+    }
+
+    fn respond(self, claimed: Vec<ClaimedJob>) -> Result<Response<pb::NextJobsResponse>, RpcError> {
+        let policy = match self.policy {
+            Some(policy) => policy,
+            None => self.queue.policy(self.coordinator)?,
+        };
+        let (claims, jobs): (Vec<_>, _) =
+            claimed.into_iter().map(|it| (it.key_ref, it.job)).unzip();
+        let mut response = Response::new(pb::NextJobsResponse {
+            jobs,
+            session: self.visibility.lease,
+            safe_ms: self.visibility.safe_ms(),
+            lost: self.acknowledged.lost,
+            policy: (policy != Policy::default()).then(|| policy.into()),
+            revision: self.acknowledged.revision,
+        });
+        if !claims.is_empty() {
+            let receipt = Receipt::new(move || claims.iter().for_each(KeyRef::keep));
+            response.extensions_mut().insert(receipt);
+        }
+        Ok(response)
+    }
 }

@@ -1,19 +1,40 @@
 //! The PushJob and PushJobs RPCs.
 
-use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
-use baton_proto::log::Caller;
+use baton_proto::etcdserverpb::TxnResponse;
+use baton_proto::log::{Caller, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::{Batch, InvalidJob, NewJob, duplicate_of, id, stats};
-use baton_recipes_core::txn;
+use baton_recipes_core::job_queue::{
+    Batch, InvalidJob, NewJob, Policy, duplicate_of, id, stats, step,
+};
+use baton_state_machine::{Remembered, Response};
+use prost::Message;
+use tonic::{Code, Status};
 
-use super::queue::{Queue, now};
-use crate::base::chaos::{Mutant, planted};
+use super::queue::{Queue, now, read_state};
+use super::step::has_steps;
+use crate::base::core_thread;
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::{self, part, with_note};
+use crate::coordination::dedup::{after_partial_effect, part};
 use crate::rpc::error::RpcError;
 
-/// The dedup note of a push is the random part of its ids, or this value if the queue was full. A draw is never 0.
-const FULL: i64 = 0;
+/// Upper bound on the number of times that a job's transaction repeats the queue, group and key of the job.
+const KEYS_PER_JOB: usize = 8;
+/// Upper bound on the rest of such a key, including the job's ID.
+const KEY_OVERHEAD_BYTES: usize = 96;
+
+/// The dedup note of one part of a push.
+#[derive(Message)]
+struct Note {
+    /// Empty unless the step was emulated. Never absent, so that an earlier release cannot mistake the note for its own.
+    #[prost(message, optional, tag = "1")]
+    result: Option<QueueStepResult>,
+    /// Number of jobs in the part.
+    #[prost(uint64, tag = "2")]
+    len: u64,
+}
+
+/// One response per job of a part, or `None` if the queue was full.
+type Pushed = Option<Vec<pb::PushJobResponse>>;
 
 impl Queue {
     /// Pushes the job of a PushJob request.
@@ -24,8 +45,8 @@ impl Queue {
         request: pb::PushJobRequest,
     ) -> Result<pb::PushJobResponse, RpcError> {
         let capacity = request.capacity;
-        let job = NewJob::from_request(request, now()).map_err(invalid)?;
-        let pushed = self.push(coordinator, caller, vec![job], capacity);
+        let jobs = [NewJob::from_request(request, now()).map_err(invalid)?];
+        let pushed = self.push(coordinator, caller, &jobs, capacity);
         Ok(pushed.await?.pop().unwrap_or_default())
     }
 
@@ -37,82 +58,171 @@ impl Queue {
         jobs: Vec<pb::NewJob>,
         capacity: u64,
     ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
-        let jobs = jobs.into_iter().map(|job| NewJob::from_proto(job, now()));
-        let jobs: Result<Vec<NewJob>, InvalidJob> = jobs.collect();
-        let jobs = jobs.map_err(invalid)?;
-        self.push(coordinator, caller, jobs, capacity).await
+        core_thread::leave_to_visit(jobs.len()).await;
+        let (room, now) = (self.room(coordinator, caller), now());
+        let jobs = jobs.into_iter().map(|job| {
+            let job = NewJob::from_proto(job, now).map_err(invalid)?;
+            match { room }.take(&QueuePush::from(job.clone()), 1) {
+                true => Ok(job),
+                false => Err(RpcError::RequestTooLarge),
+            }
+        });
+        let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
+        self.push(coordinator, caller, &jobs, capacity).await
     }
 
-    /// Pushes jobs in order, one transaction per batch. A `capacity` of 0 means no limit.
+    /// Pushes jobs in order, in as few steps as possible. A `capacity` of 0 means no limit.
     async fn push(
-        &self,
-        coordinator: &Coordinator,
-        caller: &Caller,
-        mut jobs: Vec<NewJob>,
-        capacity: u64,
-    ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
-        let mut pushed = Vec::with_capacity(jobs.len());
-        for number in 0.. {
-            if jobs.is_empty() {
-                break;
-            }
-            // The first batch checks the capacity for all.
-            let capacity = if number == 0 { capacity } else { 0 };
-            let caller = part(caller, number);
-            let batch = self.push_batch(coordinator, &caller, &jobs, capacity);
-            let outcome = coordinator.deduplicate_with(&caller, dedup::txn, batch);
-            let (random, response) = outcome.await.map_err(|error| match error {
-                // That error promises that nothing was pushed.
-                RpcError::TooManyRequests if number > 0 => RpcError::Timeout,
-                error => error,
-            })?;
-            if random == FULL {
-                return Err(RpcError::QueueFull);
-            }
-            for (index, job) in jobs.drain(..response.responses.len()).enumerate() {
-                let existing = duplicate_of(&response, index);
-                pushed.push(pb::PushJobResponse {
-                    id: match existing {
-                        Some(id) => String::from_utf8_lossy(id).into_owned(),
-                        None => job_id(&job, random, index),
-                    },
-                    existed: existing.is_some(),
-                });
-            }
-        }
-        Ok(pushed)
-    }
-
-    /// Pushes the longest prefix of `jobs` that forms a batch. Returns the dedup note and one response per job pushed.
-    async fn push_batch(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         jobs: &[NewJob],
         capacity: u64,
-    ) -> Result<(i64, TxnResponse), RpcError> {
-        let rpc = &coordinator.rpc;
-        if capacity > 0 {
-            let counts = self.stats(coordinator, caller).await?;
-            let len = counts.free + counts.taken + counts.delayed + counts.behind;
-            if !stats::has_room(len, jobs.len(), capacity) {
-                if !caller.retry_id.is_empty() {
-                    // Record the rejection: a duplicate of this call may have found room on another member.
-                    rpc.write(&with_note(caller, &FULL), TxnRequest::default())
-                        .await?;
-                }
-                return Ok((FULL, TxnResponse::default()));
+    ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
+        let mut pushed = Vec::with_capacity(jobs.len());
+        let mut number = 0;
+        while pushed.len() < jobs.len() {
+            let (caller, rest) = (part(caller, number), &jobs[pushed.len()..]);
+            let len = self.part_len(coordinator, &caller, rest);
+            // The first part checks the call's capacity for all.
+            let capacity = (number == 0).then_some(capacity);
+            let work = self.push_part(coordinator, &caller, rest, len, capacity);
+            let outcome = coordinator.deduplicate_with(&caller, |first| replay(first, rest), work);
+            match outcome
+                .await
+                .and_then(|part| part.ok_or(RpcError::QueueFull))
+            {
+                Ok(part) => pushed.extend(part),
+                Err(error) if number == 0 => return Err(error),
+                Err(error) => return Err(partly_pushed(error, pushed.len(), len, jobs.len())),
             }
+            number += 1;
         }
-        let random = rpc.lease_ids.draw();
-        let mut batch = Batch::default();
-        let pushes = jobs.iter().enumerate().map_while(|(index, job)| {
-            let is_blocked = batch.add(job)? && !planted(Mutant::GroupFree);
-            Some(job.push(&self.keys, &job_id(job, random, index), is_blocked))
-        });
-        let txn = txn::when(Vec::new(), pushes.collect());
-        Ok((random, rpc.write(&with_note(caller, &random), txn).await?))
+        Ok(pushed)
     }
+
+    /// Returns how many of `jobs` to push with the next step. At least 1.
+    fn part_len(&self, coordinator: &Coordinator, caller: &Caller, jobs: &[NewJob]) -> usize {
+        if jobs.len() == 1 {
+            return 1;
+        }
+        let (mut room, mut batch) = (self.room(coordinator, caller), Batch::default());
+        let has_steps = has_steps(coordinator);
+        let fitting = jobs.iter().take_while(|job| {
+            let push = QueuePush::from((*job).clone());
+            if has_steps {
+                return room.take(&push, 1);
+            }
+            let key = self.keys.root().len() + push.group.len() + push.key.len();
+            let bytes = push.payload.len() + KEYS_PER_JOB * (key + KEY_OVERHEAD_BYTES);
+            batch.add(job).is_some() && room.take_bytes(bytes, 1)
+        });
+        fitting.count().max(1)
+    }
+
+    /// Pushes the first `len` of `jobs`, and hands jobs to this member's idle workers in the same step. `capacity` is set for
+    /// the first part.
+    async fn push_part(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        jobs: &[NewJob],
+        len: usize,
+        capacity: Option<u64>,
+    ) -> Result<Pushed, RpcError> {
+        if len < jobs.len()
+            && let Some(capacity) = capacity
+            && !self
+                .has_room(coordinator, caller, jobs.len(), capacity)
+                .await?
+        {
+            return Ok(None);
+        }
+        let jobs = &jobs[..len];
+        let step = QueueStep {
+            push: jobs.iter().cloned().map(QueuePush::from).collect(),
+            capacity: capacity.unwrap_or_default(),
+            ..self.empty_step(coordinator)
+        };
+        let note = move |result: Option<&QueueStepResult>| Note {
+            result: Some(result.cloned().unwrap_or_default()),
+            len: len as u64,
+        };
+        let result = self.step_with_handoff(coordinator, caller, step, note);
+        Ok(responses(jobs, &result.await?))
+    }
+
+    /// Whether the queue has room for `more` jobs. Not atomic with their push.
+    async fn has_room(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        more: usize,
+        capacity: u64,
+    ) -> Result<bool, RpcError> {
+        self.authorize(coordinator, caller)?;
+        coordinator.core().read_barrier().await?;
+        let call = Policy {
+            capacity: Some(capacity).filter(|capacity| *capacity > 0),
+            ..Policy::default()
+        };
+        read_state(coordinator, |state, values| {
+            let policy = state.queue_policy(&self.keys, values).with_overrides(call);
+            let fits = |capacity| stats::has_room(state.queue_len(&self.keys), more, capacity);
+            policy.capacity.is_none_or(fits)
+        })
+    }
+}
+
+fn responses(jobs: &[NewJob], result: &QueueStepResult) -> Pushed {
+    let priorities: Vec<_> = jobs.iter().map(|job| job.priority).collect();
+    (!result.is_full).then(|| step::pushed(&priorities, result))
+}
+
+/// Rebuilds the outcome of the part that starts with `jobs`.
+fn replay(first: Remembered, jobs: &[NewJob]) -> Option<Pushed> {
+    let note = Note::decode(first.note.clone()).unwrap_or_default();
+    let part = jobs.get(..usize::try_from(note.len).ok()?)?;
+    match (first.response, note.result) {
+        (Some(Response::QueueStep(outcome)), _) => Some(responses(part, &outcome.result)),
+        (_, Some(result)) => Some(responses(part, &result)),
+        (Some(Response::Txn(txn)), None) => {
+            Some(replay_legacy(i64::decode(first.note).ok()?, &txn, jobs))
+        }
+        (_, None) => None,
+    }
+}
+
+/// Rebuilds the outcome of a part that a release without steps has pushed. Its note is the random part of the IDs, or 0 if the
+/// queue was full.
+fn replay_legacy(random: i64, txn: &TxnResponse, jobs: &[NewJob]) -> Pushed {
+    let jobs = jobs.iter().take(txn.responses.len()).enumerate();
+    let responses = jobs.map(|(index, job)| match duplicate_of(txn, index) {
+        Some(id) => pb::PushJobResponse {
+            id: String::from_utf8_lossy(id).into_owned(),
+            existed: true,
+        },
+        None => pb::PushJobResponse {
+            id: format!("{}{random:016x}-{index:02}", id::prefix(job.priority)),
+            existed: false,
+        },
+    });
+    (random != 0).then(|| responses.collect())
+}
+
+/// Describes the failure of a part with `len` jobs, after `pushed` of `total` jobs were committed.
+fn partly_pushed(cause: RpcError, pushed: usize, len: usize, total: usize) -> RpcError {
+    let rest = match cause.wire().0 {
+        Code::Unavailable => format!("the next {len} may have been"),
+        _ => "the rest were not".to_owned(),
+    };
+    let (code, _) = after_partial_effect(cause.clone()).wire();
+    let cause = Status::from(cause);
+    let message = format!(
+        "the first {pushed} of {total} jobs were pushed, and {rest}: {}",
+        cause.message()
+    );
+    RpcError::PartlyPushed(code, message.into())
 }
 
 fn invalid(error: InvalidJob) -> RpcError {
@@ -121,8 +231,4 @@ fn invalid(error: InvalidJob) -> RpcError {
         InvalidJob::Group => RpcError::InvalidGroup,
         InvalidJob::DelayInGroup => RpcError::DelayInGroup,
     }
-}
-
-fn job_id(job: &NewJob, random: i64, index: usize) -> String {
-    id::new(job.priority, random.cast_unsigned(), Some(index))
 }

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use baton_proto::log::Caller;
-use baton_recipes_core::job_queue::{Candidate, Dir, Keys};
-use baton_state_machine::{ApplyError, KeyRange, State};
+use baton_recipes_core::job_queue::{Dir, Keys, Policy};
+use baton_state_machine::{Access, ApplyError, KeyRange, State};
 use bytes::Bytes;
 
 use crate::base::clock::unix_time;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
+use crate::watch::HistoryView;
 
 /// A job queue with a valid name.
 #[derive(Clone, Debug)]
@@ -41,28 +42,76 @@ impl Queue {
         state.may_write(Some(caller), &self.line().into())
     }
 
+    /// Rejects a caller that may not claim jobs. A handoff and a resumed claim reveal a job without any other check.
+    pub(crate) fn authorize_worker(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+    ) -> Result<(), RpcError> {
+        Ok(self.may_work(&coordinator.core().state().read(), caller)?)
+    }
+
+    pub(crate) fn may_work(&self, state: &State, caller: &Caller) -> Result<(), ApplyError> {
+        let rights = state.auth().rights(Some(caller))?;
+        let queue = KeyRange::directory(self.keys.root().trim_end_matches('/').as_bytes());
+        rights.check(Access::Read, &queue)?;
+        rights.check(Access::Write, &queue)
+    }
+
     pub(super) fn range(&self, dir: Dir) -> KeyRange {
         let all = self.keys.all(dir);
         KeyRange::new(all.key, all.range_end)
     }
 
-    /// Returns the job whose entry in `dir` is `key`.
-    pub(super) fn candidate(&self, state: &State, dir: Dir, key: &[u8]) -> Option<Candidate> {
-        let id = self.keys.id(dir, key)?;
-        let claim = self.keys.path(Dir::Claim, id);
-        Some(Candidate {
-            id: id.to_owned(),
-            key: Bytes::copy_from_slice(key),
-            create_revision: state.create_revision(key)?,
-            is_plain: dir == Dir::Job,
-            claimed_at: state.create_revision(claim.as_bytes()).unwrap_or_default(),
+    /// Returns the stored policy, from this member's state.
+    pub(crate) fn policy(&self, coordinator: &Coordinator) -> Result<Policy, RpcError> {
+        read_state(coordinator, |state, values| {
+            state.queue_policy(&self.keys, values)
         })
     }
 
-    /// Returns the job with this id, if it is available or claimed.
-    pub(super) fn candidate_by_id(&self, state: &State, id: &str) -> Option<Candidate> {
-        let lookup = |dir| self.candidate(state, dir, &self.keys.key(dir, id));
-        Candidate::DIRS.into_iter().find_map(lookup)
+    /// Returns how many jobs could be claimed now, up to `limit`, from this member's state.
+    pub(crate) fn claimable(
+        &self,
+        coordinator: &Coordinator,
+        limit: usize,
+    ) -> Result<usize, RpcError> {
+        let outlook = read_state(coordinator, |state, values| {
+            state.queue_outlook(&self.keys, now(), limit, values)
+        })?;
+        Ok(outlook.available.min(outlook.slots))
+    }
+
+    /// Returns the number of waiting workers, from this member's state.
+    pub(crate) fn waiting(&self, coordinator: &Coordinator) -> usize {
+        coordinator
+            .core()
+            .state()
+            .read()
+            .count_keys(&self.range(Dir::Line))
+    }
+}
+
+/// Reads keys and a few values under the state's lock, without a read barrier or authorization.
+pub(super) fn read_state<T>(
+    coordinator: &Coordinator,
+    read: impl FnOnce(&State, &HistoryView<'_>) -> T,
+) -> Result<T, RpcError> {
+    let core = coordinator.core();
+    let values = core.history().view();
+    let found = read(&core.state().read(), &values);
+    match values.torn() {
+        true => Err(RpcError::HistoryLost),
+        false => Ok(found),
+    }
+}
+
+/// Returns the caller without its request ID.
+pub(super) fn without_id(caller: &Caller) -> Caller {
+    Caller {
+        retry_id: Bytes::new(),
+        call: None,
+        ..caller.clone()
     }
 }
 

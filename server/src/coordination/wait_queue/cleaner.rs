@@ -99,6 +99,7 @@ fn delete_each(batch: &[Removal]) -> TxnRequest {
             false => vec![if_modified(key, removal.mod_revision)],
         };
         let mut success = vec![delete(key)];
+        success.extend(removal.companion.as_ref().map(delete));
         if removal.is_own
             && let Some((_, leader_key)) = leader_key_of(key)
         {

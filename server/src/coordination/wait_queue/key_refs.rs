@@ -34,6 +34,8 @@ pub struct Removal {
     pub mod_revision: i64,
     /// Whether a call [owned](KeyRef::own) the key.
     pub is_own: bool,
+    /// A key to delete together with `key`.
+    pub companion: Option<Bytes>,
 }
 
 /// The version of a key that a call created or found.
@@ -65,6 +67,8 @@ struct Calls {
     is_kept: bool,
     /// Whether a call owns the claimed key.
     is_own: bool,
+    /// See [`Removal::companion`].
+    companion: Option<Bytes>,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -124,6 +128,7 @@ impl KeyRef {
                 calls.claim = Some(claim);
                 calls.is_kept = false;
                 calls.is_own = false;
+                calls.companion = None;
             }
         }
     }
@@ -142,6 +147,18 @@ impl KeyRef {
         {
             claim.held_before = false;
             calls.is_own = true;
+        }
+    }
+
+    /// Names another key that the removal of this key also deletes.
+    pub fn set_companion(&self, companion: Option<Bytes>) {
+        let mut by_key = self.refs.by_key.lock();
+        let calls = self.calls(&mut by_key);
+        if calls
+            .claim
+            .is_some_and(|claim| claim.create_revision == self.create_revision)
+        {
+            calls.companion = companion;
         }
     }
 
@@ -178,6 +195,7 @@ impl Drop for KeyRef {
                 create_revision: claim.create_revision,
                 mod_revision: claim.mod_revision,
                 is_own: calls.is_own,
+                companion: calls.companion,
             });
         }
     }

@@ -1,0 +1,15 @@
+//! The state that a member's job queue calls share.
+
+use baton_recipes_core::job_queue::policy::Spread;
+
+use super::idle::IdleWorkers;
+use super::visibility::RecentRenewals;
+
+/// This member's bookkeeping for all queues.
+#[derive(Default)]
+pub(crate) struct JobQueues {
+    pub(super) idle: IdleWorkers,
+    pub(super) renewals: RecentRenewals,
+    /// Used only by the [fallback](super::fallback).
+    pub(super) spread: Spread,
+}

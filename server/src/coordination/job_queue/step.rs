@@ -1,0 +1,98 @@
+//! Proposing a queue step: the Raft log entry that pushes or finishes jobs, and then claims jobs.
+
+use baton_proto::log::{Caller, QueueStep, QueueStepResult};
+use baton_recipes_core::job_queue::step::stored_bytes;
+use baton_recipes_core::priority::Priority;
+use baton_state_machine::QueueStepOutcome;
+use prost::Message;
+
+use super::queue::{Queue, now, random};
+use crate::base::{core_thread, feature_level};
+use crate::coordination::Coordinator;
+use crate::coordination::dedup::with_note;
+use crate::core::admission::pair_cost;
+use crate::rpc::error::RpcError;
+
+/// Maximum number of jobs and results in one step, which keeps applying it short.
+const ITEMS_MAX: usize = 10_000;
+/// Upper bound on the size of a log entry without its queue name, caller and items.
+const ENTRY_OVERHEAD_BYTES: usize = 96;
+/// Upper bound on the size of an item's tag and length.
+const ITEM_OVERHEAD_BYTES: usize = 5;
+
+/// Whether all members apply steps.
+pub(super) fn has_steps(coordinator: &Coordinator) -> bool {
+    feature_level::of_cluster(&coordinator.core().state().read()) >= feature_level::WITH_QUEUE_STEPS
+}
+
+/// The room that is left in a step.
+#[derive(Clone, Copy)]
+pub(super) struct Room {
+    items: usize,
+    bytes: usize,
+}
+
+impl Room {
+    /// Reserves room for `message`, which counts as this many items. Returns false if it does not fit.
+    pub(super) fn take(&mut self, message: &impl Message, items: usize) -> bool {
+        self.take_bytes(message.encoded_len() + ITEM_OVERHEAD_BYTES, items)
+    }
+
+    pub(super) fn take_bytes(&mut self, bytes: usize, items: usize) -> bool {
+        let fits = items <= self.items && bytes <= self.bytes;
+        if fits {
+            self.items -= items;
+            self.bytes -= bytes;
+        }
+        fits
+    }
+}
+
+impl Queue {
+    /// Returns a step without any part.
+    pub(crate) fn empty_step(&self, coordinator: &Coordinator) -> QueueStep {
+        QueueStep {
+            queue: self.keys.name().to_owned(),
+            now: now(),
+            seed: random(coordinator),
+            ..QueueStep::default()
+        }
+    }
+
+    /// Returns the room in an empty step of `caller`.
+    pub(super) fn room(&self, coordinator: &Coordinator, caller: &Caller) -> Room {
+        let used = ENTRY_OVERHEAD_BYTES + self.keys.name().len() + caller.encoded_len();
+        let bytes_max = coordinator.core().identity().request_bytes_max;
+        Room {
+            items: ITEMS_MAX,
+            bytes: bytes_max.saturating_sub(used),
+        }
+    }
+
+    /// Commits a step.
+    ///
+    /// If `caller` has a request ID, the step's result is remembered with `note(None)`. Where the step has to be
+    /// [emulated](super::fallback), only `note(Some(result))` is remembered.
+    pub(crate) async fn step<N: Message>(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        step: QueueStep,
+        note: impl Fn(Option<&QueueStepResult>) -> N,
+    ) -> Result<QueueStepOutcome, RpcError> {
+        let outcome = if has_steps(coordinator) {
+            let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
+            let caller = with_note(caller, &note(None));
+            let committed = coordinator.rpc.write_planned(&caller, step, priority, cost);
+            committed.await?.response
+        } else {
+            // Boxed, so that a call reserves no space for it.
+            Box::pin(self.emulate(coordinator, caller, step, note)).await?
+        };
+        let bytes: usize = outcome.jobs.iter().map(Message::encoded_len).sum();
+        if bytes as u64 > core_thread::BRIEF_BYTES {
+            core_thread::leave().await;
+        }
+        Ok(outcome)
+    }
+}

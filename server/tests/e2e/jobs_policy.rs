@@ -1,0 +1,105 @@
+//! The effect of a queue's stored policy on pushes and workers.
+
+use serde_json::{Value, json};
+
+use crate::hold::{Call, job};
+use crate::jobs_next::{HOUR_MS, WORKERS, call, claim, push, raft_index, texts, try_call};
+use crate::support::{Fixture, until_queue_len};
+
+async fn with_policy(policy: Value) -> Fixture {
+    let fixture = Fixture::of(1).await;
+    call(
+        &fixture.cluster.members[0],
+        "policy",
+        json!({"policy": policy}),
+    )
+    .await;
+    fixture
+}
+
+#[tokio::test]
+async fn a_failed_job_gets_the_stored_backoff_and_attempts() {
+    let fixture = with_policy(json!({"attempts": 2, "backoff_ms": 7, "jitter_percent": 0})).await;
+    let member = &fixture.cluster.members[0];
+    push(member, &["a"]).await;
+    for expected in [json!({"retry_ms": "7"}), json!({"dead": true})] {
+        let taken = call(member, "take", json!({"wait_ms": HOUR_MS})).await;
+        assert_eq!(call(member, "fail", claim(&taken, 0)).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_beyond_the_stored_capacity_pushes_nothing() {
+    let fixture = with_policy(json!({"capacity": 10_001})).await;
+    let member = &fixture.cluster.members[0];
+    // More jobs than fit into one step.
+    let (status, _) = try_call(
+        member,
+        "push-all",
+        json!({"jobs": vec![json!({"text": "a"}); 10_002]}),
+    )
+    .await;
+    assert_eq!(status, 429);
+    assert_eq!(call(member, "stats", json!({})).await, json!({}));
+}
+
+#[tokio::test]
+async fn the_stored_visibility_timeout_ends_a_hold() {
+    let fixture = with_policy(json!({"time_limit_ms": 500})).await;
+    push(&fixture.cluster.members[0], &["a"]).await;
+    let mut worker = Call::of(fixture.client(), job("q")).await;
+    worker.response().await.expect("a job");
+    assert_eq!(worker.lost().await, "its time limit is over");
+}
+
+#[tokio::test]
+async fn a_running_worker_adopts_a_new_visibility_timeout() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    push(member, &["a", "b"]).await;
+    let first = call(member, "next", json!({"time_limit_ms": 600_000})).await;
+    call(
+        member,
+        "policy",
+        json!({"policy": {"time_limit_ms": HOUR_MS}}),
+    )
+    .await;
+    let next = json!({"session": first["session"], "acknowledge": [claim(&first, 0)]});
+    let second = call(member, "next", next).await;
+    assert!(second["safe_ms"].as_u64() > Some(600_000), "{second}");
+}
+
+#[tokio::test]
+async fn a_paused_queue_commits_nothing_for_its_workers_until_it_is_resumed() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    call(member, "pause", json!({})).await;
+    let resuming = async {
+        until_queue_len(fixture.client(), WORKERS, 1).await;
+        let before = raft_index(&fixture).await;
+        push(member, &["a"]).await;
+        assert!(texts(&call(member, "take", json!({})).await).is_empty());
+        assert_eq!(raft_index(&fixture).await, before + 1);
+        call(member, "resume", json!({})).await;
+    };
+    let (taken, ()) = tokio::join!(call(member, "take", json!({"wait_ms": HOUR_MS})), resuming);
+    assert_eq!(texts(&taken), ["a"]);
+}
+
+#[tokio::test]
+async fn a_waiting_worker_gets_the_concurrency_slot_that_an_acknowledgement_frees() {
+    let fixture = with_policy(json!({"concurrency": 1})).await;
+    let member = &fixture.cluster.members[0];
+    push(member, &["a", "b"]).await;
+    let first = call(member, "take", json!({"most": 2, "time_limit_ms": HOUR_MS})).await;
+    assert_eq!(texts(&first), ["a"]);
+    let acknowledging = async {
+        until_queue_len(fixture.client(), WORKERS, 1).await;
+        call(member, "acknowledge", claim(&first, 0)).await
+    };
+    let (second, _) = tokio::join!(
+        call(member, "take", json!({"wait_ms": HOUR_MS})),
+        acknowledging
+    );
+    assert_eq!(texts(&second), ["b"]);
+}
