@@ -91,6 +91,7 @@ mod core;
 mod endpoints;
 mod error;
 mod guards;
+mod jobs;
 mod kv;
 mod lease;
 mod lock;
@@ -105,6 +106,7 @@ mod quotas;
 mod renewals;
 mod resume_point;
 mod retry;
+mod schedules;
 #[doc(hidden)]
 pub mod simulation;
 #[cfg(feature = "srv")]
@@ -115,7 +117,7 @@ mod watch;
 mod watch_hub;
 
 pub use baton_proto::etcdserverpb as pb;
-pub use baton_proto::{authpb, mvccpb, v3electionpb, v3lockpb};
+pub use baton_proto::{authpb, mvccpb, v1, v3electionpb, v3lockpb};
 pub use tonic::{Code, Status};
 
 #[cfg(fuzzing)]
@@ -124,6 +126,7 @@ pub use boot_time::BootInstant;
 pub use client::{Client, RangeParts};
 pub use connection::{Raw, SendError};
 pub use error::{Error, Outcome, Refusal};
+pub use jobs::RequestId;
 pub use kv::{Compare, Delete, Get, Op, Put, Txn, prefix_end};
 pub use lock::Observer;
 pub use notification::{Notification, WatchError};

@@ -12,7 +12,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::commands::{
     alarm, auth, barrier, check, completion, counter, elect, endpoint, follow, group, guard,
     history, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, quota, rate,
-    run, semaphore, service, snapshot, txn, version, watch, why,
+    run, schedule, semaphore, service, snapshot, txn, version, watch, why,
 };
 use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
@@ -65,6 +65,8 @@ enum Command {
     Semaphore(semaphore::Semaphore),
     Elect(elect::Elect),
     Run(run::Run),
+    #[command(subcommand)]
+    Schedule(schedule::Schedule),
     Once(once::Once),
     Rate(rate::Rate),
     #[command(subcommand)]
@@ -176,6 +178,7 @@ pub async fn run() -> Result<()> {
         Command::Semaphore(semaphore) => semaphore.run(&context).await,
         Command::Elect(elect) => elect.run(&context).await,
         Command::Run(run) => run.run(&context).await,
+        Command::Schedule(schedule) => schedule.run(&context).await,
         Command::Once(once) => once.run(&context).await,
         Command::Rate(rate) => rate.run(&context).await,
         Command::Queue(queue) => queue.run(&context).await,

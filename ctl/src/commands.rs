@@ -30,6 +30,7 @@ pub mod quota;
 pub mod rate;
 mod replace;
 pub mod run;
+pub mod schedule;
 pub mod semaphore;
 pub mod service;
 mod session;

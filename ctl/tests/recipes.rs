@@ -2,10 +2,14 @@
 //!
 //! Behaviour that `batonctl` shares with other interfaces is tested in `conformance/`.
 
+#[path = "recipes/cron.rs"]
+mod cron;
 #[path = "recipes/discovery.rs"]
 mod discovery;
 #[path = "recipes/nested.rs"]
 mod nested;
+#[path = "recipes/shared_with_rpcs.rs"]
+mod shared_with_rpcs;
 mod support;
 
 use std::collections::BTreeSet;

@@ -46,6 +46,25 @@ pub enum Error {
         /// Maximum number of jobs.
         capacity: u64,
     },
+    /// [`push_all`](crate::Queue::push_all) failed after it had pushed some of its jobs. If the outcome of `source` is
+    /// [`Outcome::NotDone`], none of the remaining jobs were pushed.
+    #[error("only the first {} of {total} jobs were pushed: {source}", pushed.len())]
+    PartlyPushed {
+        /// The results of the first jobs, in order.
+        pushed: Vec<crate::Pushed>,
+        /// Number of jobs in the call.
+        total: usize,
+        /// The error of the next batch.
+        source: Box<Error>,
+    },
+    /// A queue management call failed after it had changed some jobs. Repeat the call to change the rest.
+    #[error("failed after changing {jobs} jobs: {source}")]
+    PartlyApplied {
+        /// Number of jobs that are known to have changed.
+        jobs: u64,
+        /// The error of the next request.
+        source: Box<Error>,
+    },
     /// Leadership cannot be handed over to this session. The call had no effect.
     #[error(
         "session {session} cannot become the leader of {election:?}: it must campaign with a priority, and no candidate without \
@@ -105,6 +124,9 @@ impl Error {
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Client(error) => error.outcome(),
+            // Repeating the whole call would push duplicates.
+            Self::PartlyPushed { .. } => Outcome::Unknown,
+            Self::PartlyApplied { .. } => Outcome::Unknown,
             _ => Outcome::NotDone,
         }
     }

@@ -36,6 +36,7 @@
 #[doc = include_str!("../../docs/recipes/transactions.md")]
 #[doc = include_str!("../../docs/recipes.md")]
 #[doc = include_str!("../../docs/recipes/queue.md")]
+#[doc = include_str!("../../docs/recipes/queue-management.md")]
 #[doc = include_str!("../../docs/recipes/cron.md")]
 #[doc = include_str!("../../docs/recipes/rate-limiter.md")]
 #[doc = include_str!("../../docs/first-lock.md")]
@@ -94,7 +95,7 @@ pub use cache::{Cache, Change, Changes, KeyChange, Snapshot};
 pub use config::{Config, ConfigBuilder};
 pub use counter::{Counter, Sequence};
 #[cfg(feature = "cron")]
-pub use cron::{Cron, CronRun, Missed, Schedule};
+pub use cron::{Cron, CronNotice, CronRun, Missed, Schedule, list_schedules};
 pub use double_barrier::{DoubleBarrier, EnterError, Inside, Members};
 pub use election::{Candidate, Election, Leader, LeaderEvent, LeaderLatch, Leadership};
 pub use error::Error;
@@ -106,6 +107,8 @@ pub use multi_lock::{MultiGuard, MultiLock};
 pub use mutex::{LockInfo, Mutex, MutexGuard, Waiter};
 pub use name::Name;
 pub use presence::Listing;
+pub use queue::{ActiveJob, Settled, Stop, Verdict, Worker};
+pub use queue::{BulkChange, JobInfo, JobPage, JobQuery, JobState, QueuePolicy, QueueStatus};
 pub use queue::{
     ClaimInfo, DeadJob, Failed, Job, JobId, NewJob, Pushed, Queue, QueueCounts, QueueInfo,
     QueueView, Waiting,

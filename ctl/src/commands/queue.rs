@@ -1,5 +1,7 @@
 //! `batonctl queue`: pushes, runs and inspects jobs through the Rust library's job queue.
 
+mod manage;
+
 use std::ffi::OsString;
 use std::io::Read;
 use std::os::fd::OwnedFd;
@@ -34,14 +36,16 @@ Examples:
   batonctl queue pop mails -- ./send-mail                # acknowledge if the command succeeds
   batonctl queue pop mails --attempts 5 -- ./send-mail   # dead-letter after five failures
   batonctl queue dead mails
-  batonctl queue list mails")]
+  batonctl queue list                                    # all queues
+  batonctl queue policy mails --attempts 5
+  batonctl queue jobs mails --state delayed")]
 pub enum Queue {
     Push(Push),
     Pop(Pop),
-    /// Show a queue's job counts and which worker has claimed which job
+    /// List all queues, or show one queue's job counts and which worker has claimed which job
     List {
         /// Queue name
-        name: String,
+        name: Option<String>,
     },
     /// List dead-lettered jobs and their failure reasons
     Dead {
@@ -50,6 +54,8 @@ pub enum Queue {
     },
     Revive(Revive),
     Discard(Discard),
+    #[command(flatten)]
+    Manage(manage::Manage),
 }
 
 /// Requeue dead-lettered jobs and reset their attempt counts
@@ -67,8 +73,11 @@ pub struct Discard {
     /// Queue name
     name: String,
     /// Job IDs
-    #[arg(required = true)]
+    #[arg(required_unless_present = "all")]
     jobs: Vec<JobId>,
+    /// Delete all dead-lettered jobs
+    #[arg(long, conflicts_with = "jobs")]
+    all: bool,
 }
 
 /// Enqueue a job and print its ID
@@ -141,25 +150,23 @@ impl Queue {
         match self {
             Self::Push(push) => push.run(context).await,
             Self::Pop(pop) => pop.run(context).await,
-            Self::List { name } => list(context, &name).await,
+            Self::List { name: Some(name) } => list(context, &name).await,
+            Self::List { name: None } => manage::list_queues(context).await,
+            Self::Manage(manage) => manage.run(context).await,
             Self::Dead { name } => dead(context, &name).await,
             Self::Revive(Revive { name, jobs }) => {
-                let count = with_queue(context, &name, async |queue| {
-                    let all = match jobs.is_empty() {
-                        true => all_dead(context, &name)
-                            .await?
-                            .into_iter()
-                            .map(|job| job.id)
-                            .collect(),
-                        false => jobs,
-                    };
-                    queue.revive(&all).await
-                });
-                output::print(format!("{} jobs are back\n", count.await?))
+                let count = match jobs.is_empty() {
+                    true => manage::revive_all(context, &name).await?,
+                    false => with_queue(context, &name, async |it| it.revive(&jobs).await).await?,
+                };
+                output::print(format!("{count} jobs are back\n"))
             }
-            Self::Discard(Discard { name, jobs }) => {
-                let count = with_queue(context, &name, async |queue| queue.discard(&jobs).await);
-                output::print(format!("{} jobs are gone\n", count.await?))
+            Self::Discard(Discard { name, jobs, all }) => {
+                let count = match all {
+                    true => manage::discard_all(context, &name).await?,
+                    false => with_queue(context, &name, async |it| it.discard(&jobs).await).await?,
+                };
+                output::print(format!("{count} jobs are gone\n"))
             }
         }
     }
@@ -466,7 +473,8 @@ async fn dead(context: &Context, name: &str) -> Result<()> {
 
 async fn list(context: &Context, name: &str) -> Result<()> {
     let queue = QueueView::new(&context.client, name)?;
-    let (info, counts) = (queue.inspect().await?, queue.counts().await?);
+    let (info, status) = (queue.inspect().await?, queue.status().await?);
+    let counts = status.counts;
     if context.output.is_json() {
         return json_line(|json| {
             json.object(|json| {
@@ -484,6 +492,9 @@ async fn list(context: &Context, name: &str) -> Result<()> {
                 json.field("delayed").plain(counts.delayed);
                 json.field("behind").plain(counts.behind);
                 json.field("dead").plain(counts.dead);
+                if status.paused {
+                    json.field("paused").plain(true);
+                }
             });
         });
     }
@@ -504,6 +515,9 @@ async fn list(context: &Context, name: &str) -> Result<()> {
             output::print(format!(
                 "{delayed} delayed, {behind} behind others of their group; {dead} dead\n"
             ))?;
+        }
+        if status.paused {
+            output::print("the queue is paused\n")?;
         }
         if info.claims.is_empty() {
             return Ok(());

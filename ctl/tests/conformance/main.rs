@@ -43,5 +43,6 @@ mod scenarios {
     mod discovery;
     mod job_queue;
     mod locks;
+    mod queue_management;
     mod shared_state;
 }

@@ -24,7 +24,7 @@ pub struct Command {
     pub uses_reserve: bool,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -118,6 +118,9 @@ pub mod command {
         SetQuota(super::SetQuota),
         #[prost(message, tag = "38")]
         RemoveQuota(super::RemoveQuota),
+        /// Since level 12.
+        #[prost(message, tag = "39")]
+        QueueStep(super::QueueStep),
     }
 }
 /// The client on whose behalf a command is proposed.
@@ -259,6 +262,202 @@ pub struct QuotaLimits {
     pub rate: u32,
     #[prost(uint32, tag = "4")]
     pub burst: u32,
+}
+/// Pushes or finishes jobs of one queue, and then claims jobs. The state machine chooses the jobs, so claims never conflict.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueStep {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The proposer's clock, as Unix time in milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub now: u64,
+    /// Source of new job IDs and of backoff jitter.
+    #[prost(fixed64, tag = "3")]
+    pub seed: u64,
+    /// Jobs to push, all or none. Cannot be combined with `finish`.
+    #[prost(message, repeated, tag = "4")]
+    pub push: ::prost::alloc::vec::Vec<QueuePush>,
+    /// The producer's limit on the length of the queue, or 0 for none.
+    #[prost(uint64, tag = "5")]
+    pub capacity: u64,
+    #[prost(message, repeated, tag = "6")]
+    pub finish: ::prost::alloc::vec::Vec<QueueFinish>,
+    /// Workers to claim jobs for: first the caller, then waiters in the order of the wait queue.
+    #[prost(message, repeated, tag = "7")]
+    pub claims: ::prost::alloc::vec::Vec<QueueClaim>,
+}
+/// A new job. Empty and zero fields mean "none".
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePush {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub payload: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub priority: u32,
+    /// When the job becomes available, as Unix time in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub due: u64,
+    #[prost(string, tag = "4")]
+    pub group: ::prost::alloc::string::String,
+    /// Deduplication key.
+    #[prost(string, tag = "5")]
+    pub key: ::prost::alloc::string::String,
+}
+/// Ends the claim on a job.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueFinish {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub fencing_token: i64,
+    #[prost(enumeration = "queue_finish::Action", tag = "3")]
+    pub action: i32,
+    /// Writes that commit with the action.
+    #[prost(message, repeated, tag = "4")]
+    pub results: ::prost::alloc::vec::Vec<QueueWrite>,
+    /// This and the following fields apply to `FAIL`.
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    /// Maximum number of attempts, or 0 for that of the queue's policy.
+    #[prost(uint32, tag = "6")]
+    pub attempts: u32,
+    /// Replaces the backoff of the queue's policy.
+    #[prost(uint64, optional, tag = "7")]
+    pub retry_ms: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `QueueFinish`.
+pub mod queue_finish {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Action {
+        Acknowledge = 0,
+        Fail = 1,
+        /// Makes the job available again without counting the attempt.
+        Return = 2,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Acknowledge => "ACKNOWLEDGE",
+                Self::Fail => "FAIL",
+                Self::Return => "RETURN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ACKNOWLEDGE" => Some(Self::Acknowledge),
+                "FAIL" => Some(Self::Fail),
+                "RETURN" => Some(Self::Return),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueWrite {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// A worker's request for jobs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueClaim {
+    #[prost(int64, tag = "1")]
+    pub lease: i64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub label: ::prost::bytes::Bytes,
+    /// Maximum number of jobs.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+    /// Maximum number of attempts, or 0 for that of the queue's policy.
+    #[prost(uint32, tag = "4")]
+    pub attempts: u32,
+    /// 0 for the caller's own claim. For a handoff, the create revision of the worker's key in the wait queue. A waiter receives
+    /// jobs only if that key heads the wait queue, and the key is deleted in the same revision.
+    #[prost(int64, tag = "5")]
+    pub waiter: i64,
+    /// Set for a waiter whose call has a request ID. The waiter is skipped if a response is stored under that ID. Otherwise its
+    /// delivery is stored there, as if it had proposed the step.
+    #[prost(message, optional, tag = "6")]
+    pub caller: ::core::option::Option<Caller>,
+}
+/// The outcome of a `QueueStep`. It has no payloads, so that it can be stored to deduplicate retries.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueStepResult {
+    /// `now` and `seed` of a step that pushes. They determine the IDs of its jobs.
+    #[prost(uint64, tag = "1")]
+    pub now: u64,
+    #[prost(fixed64, tag = "2")]
+    pub seed: u64,
+    /// Nothing was pushed, because the jobs would exceed the capacity.
+    #[prost(bool, tag = "3")]
+    pub is_full: bool,
+    /// Jobs of `push` that were skipped because their deduplication key is in use.
+    #[prost(message, repeated, tag = "4")]
+    pub duplicates: ::prost::alloc::vec::Vec<QueueDuplicate>,
+    /// One for each element of `finish`.
+    #[prost(message, repeated, tag = "5")]
+    pub finished: ::prost::alloc::vec::Vec<QueueFinished>,
+    /// One for each element of `claims` that received jobs.
+    #[prost(message, repeated, tag = "6")]
+    pub deliveries: ::prost::alloc::vec::Vec<QueueDelivery>,
+    /// The step stopped early, so another step may find jobs although this one found none.
+    #[prost(bool, tag = "7")]
+    pub is_incomplete: bool,
+    /// Revision at which the jobs were finished, or 0 if all were lost.
+    #[prost(int64, tag = "8")]
+    pub finished_at: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDuplicate {
+    /// Position in `push`.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// ID of the job that has the key.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueFinished {
+    /// The job is not claimed with the given fencing token, and was skipped.
+    #[prost(bool, tag = "1")]
+    pub is_lost: bool,
+    /// The job was dead-lettered.
+    #[prost(bool, tag = "2")]
+    pub is_dead: bool,
+    /// Backoff of a job that will be retried, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub retry_ms: u64,
+}
+/// The jobs that were claimed for one worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueDelivery {
+    #[prost(int64, tag = "1")]
+    pub lease: i64,
+    /// `waiter` of the `QueueClaim`.
+    #[prost(int64, tag = "2")]
+    pub waiter: i64,
+    /// Fencing token of all these claims.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+    /// In delivery order.
+    #[prost(string, repeated, tag = "4")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The attributes that a member publishes when it starts serving.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -406,7 +605,7 @@ pub struct StoredAnswer {
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub note: ::core::option::Option<::prost::bytes::Bytes>,
     /// Absent if the response was too large to store.
-    #[prost(oneof = "stored_answer::Answer", tags = "4, 5, 6")]
+    #[prost(oneof = "stored_answer::Answer", tags = "4, 5, 6, 8")]
     pub answer: ::core::option::Option<stored_answer::Answer>,
 }
 /// Nested message and enum types in `StoredAnswer`.
@@ -420,6 +619,9 @@ pub mod stored_answer {
         DeleteRange(super::super::super::super::etcdserverpb::DeleteRangeResponse),
         #[prost(message, tag = "6")]
         Txn(super::super::super::super::etcdserverpb::TxnResponse),
+        /// Since level 12.
+        #[prost(message, tag = "8")]
+        QueueStep(super::QueueStepResult),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -48,11 +48,12 @@ pub struct HoldRequest {
     #[prost(int64, tag = "14")]
     pub fencing_token: i64,
     /// Maximum number of attempts per job of a `queue`. A job that has already had this many is dead-lettered instead of delivered.
-    /// If set, a claim that ends without an acknowledgement, failure or return also counts as an attempt. Default: unlimited.
+    /// A claim that ends without an acknowledgement, failure or return counts as an attempt. Default: that of the queue's policy, or
+    /// unlimited.
     #[prost(uint32, tag = "19")]
     pub attempts: u32,
     /// Maximum duration of the hold, in milliseconds from acquisition. Protects against a hung or suspended holder, whose connection
-    /// stays open. Default: unlimited. Not allowed for a `service` or a `group`.
+    /// stays open. Default: unlimited, or for a `queue` the visibility timeout of its policy. Not allowed for a `service` or a `group`.
     #[prost(uint32, tag = "20")]
     pub time_limit_ms: u32,
     /// Keeps the hold until the last `safe_until_ms` has passed if the call is cancelled or the connection closes. Without it, a
@@ -63,7 +64,7 @@ pub struct HoldRequest {
     pub keep_on_disconnect: bool,
     /// Resource to acquire. Required. Locks and elections share their names and keys with `v3lockpb.Lock` and
     /// `v3electionpb.Election`.
-    #[prost(oneof = "hold_request::What", tags = "1, 2, 7, 10, 15, 17")]
+    #[prost(oneof = "hold_request::What", tags = "1, 2, 7, 10, 15, 17, 22")]
     pub what: ::core::option::Option<hold_request::What>,
 }
 /// Nested message and enum types in `HoldRequest`.
@@ -90,6 +91,9 @@ pub mod hold_request {
         /// Name of a group to join as `member`. Never waits.
         #[prost(string, tag = "17")]
         Group(::prost::alloc::string::String),
+        /// Name of a run-once task. The call acquires the task's lock, or ends with `completed` if the task has a result.
+        #[prost(string, tag = "22")]
+        Once(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -116,7 +120,7 @@ pub struct HoldResponse {
     #[prost(bool, tag = "9")]
     pub draining: bool,
     /// Unset in a keepalive.
-    #[prost(oneof = "hold_response::Event", tags = "1, 2, 3, 6")]
+    #[prost(oneof = "hold_response::Event", tags = "1, 2, 3, 6, 10")]
     pub event: ::core::option::Option<hold_response::Event>,
 }
 /// Nested message and enum types in `HoldResponse`.
@@ -136,6 +140,9 @@ pub mod hold_response {
         /// Another client has called `AskToRelease`.
         #[prost(message, tag = "6")]
         ReleaseRequested(super::ReleaseRequested),
+        /// The run-once task has completed. This is the last response.
+        #[prost(message, tag = "10")]
+        Completed(super::OnceResult),
     }
 }
 /// The client's position in the wait queue. Changes are reported about once per second, and less often in very long queues.
@@ -181,6 +188,12 @@ pub struct Job {
     /// Ordering group, or empty for none.
     #[prost(string, tag = "7")]
     pub group: ::prost::alloc::string::String,
+    /// Deduplication key, or empty for none.
+    #[prost(string, tag = "8")]
+    pub key: ::prost::alloc::string::String,
+    /// When the job was pushed, as Unix time in milliseconds. 0 if it was pushed by a client that does not record the time.
+    #[prost(uint64, tag = "9")]
+    pub enqueued_ms: u64,
     /// Payload. The variant depends on the bytes, not on how the job was pushed.
     #[prost(oneof = "job::Content", tags = "2, 3")]
     pub content: ::core::option::Option<job::Content>,
@@ -683,8 +696,8 @@ pub struct PushJobRequest {
     /// Name of the queue. A queue needs no prior creation.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Priority, from 0 (first) to 65535 (last). Default: 1000. Jobs of equal priority are claimed in FIFO order. Workers that
-    /// contend for the head of the queue may claim out of order; use `group` for strict ordering.
+    /// Priority, from 0 (first) to 65535 (last). Default: 1000. Jobs of equal priority are claimed in FIFO order, but may run
+    /// concurrently; use `group` for strict ordering.
     #[prost(uint32, optional, tag = "3")]
     pub priority: ::core::option::Option<u32>,
     /// Delay before the job becomes available, in milliseconds. Default: none. Cannot be combined with `group`.
@@ -698,8 +711,8 @@ pub struct PushJobRequest {
     /// key becomes reusable when that job is acknowledged or dead-lettered. Default: none.
     #[prost(string, tag = "7")]
     pub key: ::prost::alloc::string::String,
-    /// Rejects the push if the queue would then have more than this many jobs, not counting dead-lettered ones. The check is not
-    /// atomic with the push, so concurrent producers can exceed the capacity. Default: unlimited.
+    /// Rejects the push if the queue would then have more than this many jobs, not counting dead-lettered ones. The capacity of
+    /// the queue's policy applies as well. Default: unlimited.
     #[prost(uint64, tag = "8")]
     pub capacity: u64,
     /// Payload. Default: empty.
@@ -779,19 +792,20 @@ pub struct TakeJobsRequest {
     /// How long to wait if no job is available, in milliseconds. Default: no wait.
     #[prost(uint32, tag = "3")]
     pub wait_ms: u32,
-    /// Visibility timeout, in milliseconds. Default: 30 s. Minimum: three Raft heartbeat intervals (`--heartbeat-interval`). This is
-    /// the TTL of a new session; an existing `session` keeps its own.
+    /// Visibility timeout, in milliseconds. Default: that of the queue's policy, or 30 s. Minimum: three Raft heartbeat intervals
+    /// (`--heartbeat-interval`). This is the TTL of a new session; an existing `session` keeps its own. If this field is unset and the
+    /// policy has another timeout than `session`, the server opens a new session once the old one claims no more jobs.
     #[prost(uint32, tag = "4")]
     pub time_limit_ms: u32,
     /// Session from the previous response, so that all of a worker's claims share one lease. If it is 0 or has expired, the server
     /// opens a new session.
     ///
     /// Reusing a session restarts the visibility timeout of all jobs that it still claims, so return any job that the worker will
-    /// not process. A call that finds no job and does not wait may skip the renewal; use `ExtendJobs` to be sure.
+    /// not process. A call may skip the renewal if it finds no job and does not wait, or if the last one was less than 100 ms ago.
     #[prost(int64, tag = "5")]
     pub session: i64,
-    /// Maximum number of attempts per job. A job that has already had this many is dead-lettered instead of delivered. If set, an
-    /// expired claim also counts as an attempt. Default: unlimited.
+    /// Maximum number of attempts per job. A job that has already had this many is dead-lettered instead of delivered. An expired
+    /// claim counts as an attempt. Default: that of the queue's policy, or unlimited.
     #[prost(uint32, tag = "6")]
     pub attempts: u32,
     /// Value that other clients see for this worker, such as a host name.
@@ -808,6 +822,81 @@ pub struct TakeJobsResponse {
     pub session: i64,
     /// Time in milliseconds during which the jobs are not redelivered, even if the member fails. May be 0 if no job was claimed.
     #[prost(uint32, tag = "3")]
+    pub safe_ms: u32,
+}
+/// Fields without a comment have the same meaning as in `TakeJobsRequest`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NextJobsRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Maximum number of jobs to claim, at most 60. 0 only acknowledges. Default: 1.
+    #[prost(uint32, optional, tag = "2")]
+    pub most: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "3")]
+    pub wait_ms: u32,
+    #[prost(uint32, tag = "4")]
+    pub time_limit_ms: u32,
+    #[prost(int64, tag = "5")]
+    pub session: i64,
+    #[prost(uint32, tag = "6")]
+    pub attempts: u32,
+    #[prost(string, tag = "7")]
+    pub value: ::prost::alloc::string::String,
+    /// Jobs to acknowledge first.
+    #[prost(message, repeated, tag = "8")]
+    pub acknowledge: ::prost::alloc::vec::Vec<DoneJob>,
+    /// Whether `session` is a lease that the client renews itself. The server then neither renews nor replaces it, and `safe_ms` is
+    /// 0. Concurrent calls may share the lease. The call fails with `NOT_FOUND`, and has no effect, if it would claim with a lease
+    /// that has expired. It fails with `UNIMPLEMENTED` while a member runs a release without this RPC.
+    #[prost(bool, tag = "9")]
+    pub client_renews: bool,
+    /// Ends an earlier call whose outcome is unknown: repeat its request and request ID with this field set. The response reports what
+    /// that call has acknowledged and still claims. The call claims nothing afterwards, even if it is still waiting or arrives late.
+    /// Other calls that wait for this queue with the same session return without jobs.
+    #[prost(bool, tag = "10")]
+    pub abandon: bool,
+}
+/// Fields without a comment have the same meaning as in `TakeJobsResponse`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NextJobsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
+    #[prost(int64, tag = "2")]
+    pub session: i64,
+    #[prost(uint32, tag = "3")]
+    pub safe_ms: u32,
+    /// IDs of the jobs in `acknowledge` that were skipped because they are not claimed with the given fencing token.
+    #[prost(string, repeated, tag = "4")]
+    pub lost: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The policy that is stored with the queue, if any. A client that renews its own lease enforces `time_limit_ms` itself.
+    #[prost(message, optional, tag = "5")]
+    pub policy: ::core::option::Option<QueuePolicy>,
+    /// Revision at which the acknowledgements and their results were committed. 0 if no job was acknowledged.
+    #[prost(int64, tag = "6")]
+    pub revision: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendJobRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// ID of the job.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Fencing token of the claim.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+    /// New visibility timeout, in milliseconds from now. Default: that of the queue's policy, or 30 s.
+    #[prost(uint32, tag = "4")]
+    pub time_limit_ms: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendJobResponse {
+    /// Session that now holds the claim, for `ExtendJobs`.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+    /// Time in milliseconds during which the job is not redelivered, even if the member fails.
+    #[prost(uint32, tag = "2")]
     pub safe_ms: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -899,11 +988,10 @@ pub struct FailJobRequest {
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// Maximum number of attempts, including this one, after which the job is dead-lettered. 1 dead-letters it immediately. Default:
-    /// unlimited.
+    /// that of the queue's policy, or unlimited.
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
-    /// Delay before the retry, in milliseconds. If unset, the backoff is 1 s after the first attempt and doubles with each attempt
-    /// up to 10 minutes, with ±25% jitter.
+    /// Delay before the retry, in milliseconds. Default: the backoff of the queue's policy; see `QueuePolicy`.
     #[prost(uint64, optional, tag = "6")]
     pub retry_ms: ::core::option::Option<u64>,
 }
@@ -966,6 +1054,9 @@ pub struct ReviveJobsRequest {
     /// IDs of the jobs to requeue.
     #[prost(string, repeated, tag = "2")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Requeues all dead-lettered jobs. Cannot be combined with `ids`.
+    #[prost(bool, tag = "3")]
+    pub all: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReviveJobsResponse {
@@ -981,6 +1072,9 @@ pub struct DiscardJobsRequest {
     /// IDs of the jobs to delete.
     #[prost(string, repeated, tag = "2")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Deletes all dead-lettered jobs. Cannot be combined with `ids`.
+    #[prost(bool, tag = "3")]
+    pub all: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiscardJobsResponse {
@@ -1014,6 +1108,586 @@ pub struct QueueStatsResponse {
     /// Idle workers that are waiting for a job.
     #[prost(uint64, tag = "6")]
     pub waiting: u64,
+}
+/// Settings that are stored with a queue. A per-call option overrides the corresponding setting, except that the lower of two
+/// capacities applies.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePolicy {
+    /// Maximum number of attempts per job, after which the job is dead-lettered. Default: unlimited.
+    #[prost(uint32, optional, tag = "1")]
+    pub attempts: ::core::option::Option<u32>,
+    /// Retry backoff after the first attempt, in milliseconds. It doubles with each further attempt. Default: 1 s.
+    #[prost(uint64, optional, tag = "2")]
+    pub backoff_ms: ::core::option::Option<u64>,
+    /// Maximum retry backoff before jitter, in milliseconds. Default: 10 minutes.
+    #[prost(uint64, optional, tag = "3")]
+    pub backoff_max_ms: ::core::option::Option<u64>,
+    /// Random variation of the backoff in either direction, from 0 to 100 percent. Default: 25.
+    #[prost(uint32, optional, tag = "4")]
+    pub jitter_percent: ::core::option::Option<u32>,
+    /// Visibility timeout, in milliseconds. Default: 30 s for `TakeJobs` and `NextJobs`, and none for `Hold`.
+    #[prost(uint32, optional, tag = "5")]
+    pub time_limit_ms: ::core::option::Option<u32>,
+    /// Maximum number of jobs, not counting dead-lettered ones. Default: unlimited.
+    #[prost(uint64, optional, tag = "6")]
+    pub capacity: ::core::option::Option<u64>,
+    /// How long a dead-lettered job is kept, in milliseconds. Default: until it is revived or discarded.
+    #[prost(uint64, optional, tag = "7")]
+    pub dead_retention_ms: ::core::option::Option<u64>,
+    /// Maximum number of jobs that are claimed at the same time, by all workers together. Default: unlimited.
+    #[prost(uint32, optional, tag = "8")]
+    pub concurrency: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQueuePolicyRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Settings to change. Absent fields keep their stored value.
+    #[prost(message, optional, tag = "2")]
+    pub policy: ::core::option::Option<QueuePolicy>,
+    /// Names of `QueuePolicy` fields to restore to their default, such as `capacity`.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Restores all settings to their default before `policy` is applied.
+    #[prost(bool, tag = "4")]
+    pub reset: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQueuePolicyResponse {
+    /// The stored policy after the change.
+    #[prost(message, optional, tag = "1")]
+    pub policy: ::core::option::Option<QueuePolicy>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueuesRequest {
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of queues to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "2")]
+    pub most: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueuesResponse {
+    /// The queues, in key order.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetQueueRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+}
+/// A queue's settings and job counts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueInfo {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Number of jobs in each state.
+    #[prost(message, optional, tag = "2")]
+    pub stats: ::core::option::Option<QueueStatsResponse>,
+    /// The stored policy. Absent fields have their default.
+    #[prost(message, optional, tag = "3")]
+    pub policy: ::core::option::Option<QueuePolicy>,
+    /// Whether delivery is paused.
+    #[prost(bool, tag = "4")]
+    pub paused: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseQueueRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeQueueRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeQueueRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// States whose jobs to delete. Default: all states except `CLAIMED`.
+    #[prost(enumeration = "JobState", repeated, tag = "2")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeQueueResponse {
+    /// Number of jobs that were deleted.
+    #[prost(uint64, tag = "1")]
+    pub purged: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobsRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// State of the jobs to list. Default: `AVAILABLE`.
+    #[prost(enumeration = "JobState", tag = "2")]
+    pub state: i32,
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of jobs to return. Default: 100. Maximum: 1000. A page with large payloads has fewer.
+    #[prost(uint32, tag = "4")]
+    pub most: u32,
+    /// Omits the payloads.
+    #[prost(bool, tag = "5")]
+    pub without_content: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsResponse {
+    /// Available jobs are in delivery order, and delayed jobs by due time.
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<JobInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// ID of the job.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+}
+/// A job and its state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobInfo {
+    /// The job. `attempt` is the number of attempts that have started. `fencing_token` is set only for a claimed job.
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<Job>,
+    /// Current state.
+    #[prost(enumeration = "JobState", tag = "2")]
+    pub state: i32,
+    /// Priority, from 0 (first) to 65535 (last).
+    #[prost(uint32, tag = "3")]
+    pub priority: u32,
+    /// When a delayed job becomes available, as Unix time in milliseconds.
+    #[prost(uint64, tag = "4")]
+    pub due_ms: u64,
+    /// When a dead job was dead-lettered, as Unix time in milliseconds.
+    #[prost(uint64, tag = "5")]
+    pub died_ms: u64,
+    /// The `value` of the worker that has claimed the job.
+    #[prost(string, tag = "6")]
+    pub worker: ::prost::alloc::string::String,
+    /// ID of the lease behind the claim.
+    #[prost(int64, tag = "7")]
+    pub session: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelJobsRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// IDs of the jobs to delete.
+    #[prost(string, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelJobsResponse {
+    /// Number of jobs that were deleted.
+    #[prost(uint32, tag = "1")]
+    pub cancelled: u32,
+    /// IDs that were skipped because the queue has no such job.
+    #[prost(string, repeated, tag = "2")]
+    pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunJobsNowRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// IDs of the delayed jobs.
+    #[prost(string, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunJobsNowResponse {
+    /// Number of jobs that became available.
+    #[prost(uint32, tag = "1")]
+    pub promoted: u32,
+    /// IDs that were skipped because the queue has no such delayed job.
+    #[prost(string, repeated, tag = "2")]
+    pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A schedule that pushes a job at each tick of a cron expression.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Schedule {
+    /// Name of the queue to push to.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the schedule, unique within its queue. Must not be empty or contain `/`.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// A crontab expression, optionally with a leading field for the seconds, or an alias such as `@daily`.
+    #[prost(string, tag = "3")]
+    pub cron: ::prost::alloc::string::String,
+    /// IANA time zone of `cron`, such as `Europe/Berlin`. Default: UTC.
+    #[prost(string, tag = "4")]
+    pub time_zone: ::prost::alloc::string::String,
+    /// Priority of each job, as in `PushJobRequest`.
+    #[prost(uint32, optional, tag = "7")]
+    pub priority: ::core::option::Option<u32>,
+    /// Policy for ticks that pass while the cluster is unavailable. Default: `SKIP`.
+    #[prost(enumeration = "schedule::Missed", tag = "8")]
+    pub missed: i32,
+    /// Policy for a tick whose previous job is still in the queue. Default: `ALLOW`.
+    #[prost(enumeration = "schedule::Overlap", tag = "9")]
+    pub overlap: i32,
+    /// Suspends the schedule. Ticks that pass meanwhile push no job, whatever `missed` says. If absent, an existing schedule stays
+    /// paused or active. With only `queue`, `name` and `paused`, SetSchedule pauses or resumes an existing schedule.
+    #[prost(bool, optional, tag = "10")]
+    pub paused: ::core::option::Option<bool>,
+    /// Payload of each job. Default: empty.
+    #[prost(oneof = "schedule::Content", tags = "5, 6")]
+    pub content: ::core::option::Option<schedule::Content>,
+}
+/// Nested message and enum types in `Schedule`.
+pub mod schedule {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Missed {
+        /// Pushes a job for the latest missed tick only, and only if it is at most 30 s late.
+        Skip = 0,
+        /// Pushes a job for the latest missed tick, however late it is.
+        Last = 1,
+        /// Pushes a job for every missed tick, in order.
+        All = 2,
+    }
+    impl Missed {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Skip => "SKIP",
+                Self::Last => "LAST",
+                Self::All => "ALL",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SKIP" => Some(Self::Skip),
+                "LAST" => Some(Self::Last),
+                "ALL" => Some(Self::All),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Overlap {
+        /// Pushes the job, which may run concurrently with the previous one.
+        Allow = 0,
+        /// Skips the tick.
+        Forbid = 1,
+        /// Pushes the job, which starts after the previous one is acknowledged or dead-lettered.
+        Serialize = 2,
+    }
+    impl Overlap {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Allow => "ALLOW",
+                Self::Forbid => "FORBID",
+                Self::Serialize => "SERIALIZE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ALLOW" => Some(Self::Allow),
+                "FORBID" => Some(Self::Forbid),
+                "SERIALIZE" => Some(Self::Serialize),
+                _ => None,
+            }
+        }
+    }
+    /// Payload of each job. Default: empty.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        #[prost(string, tag = "5")]
+        Text(::prost::alloc::string::String),
+        #[prost(bytes, tag = "6")]
+        Data(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetScheduleRequest {
+    /// The schedule. Required.
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<Schedule>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the schedule.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleResponse {
+    /// False if there was no such schedule.
+    #[prost(bool, tag = "1")]
+    pub deleted: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSchedulesRequest {
+    /// Lists only the schedules of this queue. Default: all schedules.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of schedules to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSchedulesResponse {
+    /// The schedules, in key order.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<ScheduleInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+/// A schedule and its status.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleInfo {
+    /// The schedule. `queue` is empty for a cron job that clients run themselves.
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<Schedule>,
+    /// Time of the next tick, as Unix time in milliseconds. 0 if the schedule is paused or has no further tick.
+    #[prost(uint64, tag = "2")]
+    pub next_run_ms: u64,
+    /// The latest run. Absent before the first tick.
+    #[prost(message, optional, tag = "3")]
+    pub last_run: ::core::option::Option<ScheduleRun>,
+    /// Reason that the schedule cannot run at present, such as a full queue. Empty if there is none.
+    #[prost(string, tag = "4")]
+    pub problem: ::prost::alloc::string::String,
+}
+/// One run of a schedule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleRun {
+    /// Time of the tick, as Unix time in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub scheduled_ms: u64,
+    /// ID of the job that the tick pushed, if any.
+    #[prost(string, tag = "2")]
+    pub job: ::prost::alloc::string::String,
+    /// Outcome of the run so far.
+    #[prost(enumeration = "schedule_run::Result", tag = "3")]
+    pub result: i32,
+    /// Explanation of `result`, such as the last error or an exit status.
+    #[prost(string, tag = "4")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ScheduleRun`.
+pub mod schedule_run {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Result {
+        /// The outcome was not recorded, for example because the client that ran the cron job died.
+        Unknown = 0,
+        /// The job is in the queue, waiting for its first attempt or a retry.
+        Queued = 1,
+        /// The run is in progress.
+        Running = 2,
+        /// The job was acknowledged, or the command exited with 0.
+        Succeeded = 3,
+        /// The job was dead-lettered, or the command failed.
+        Failed = 4,
+        /// The tick started no run.
+        Skipped = 5,
+        /// The job was cancelled or purged.
+        Cancelled = 6,
+    }
+    impl Result {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "UNKNOWN",
+                Self::Queued => "QUEUED",
+                Self::Running => "RUNNING",
+                Self::Succeeded => "SUCCEEDED",
+                Self::Failed => "FAILED",
+                Self::Skipped => "SKIPPED",
+                Self::Cancelled => "CANCELLED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNKNOWN" => Some(Self::Unknown),
+                "QUEUED" => Some(Self::Queued),
+                "RUNNING" => Some(Self::Running),
+                "SUCCEEDED" => Some(Self::Succeeded),
+                "FAILED" => Some(Self::Failed),
+                "SKIPPED" => Some(Self::Skipped),
+                "CANCELLED" => Some(Self::Cancelled),
+                _ => None,
+            }
+        }
+    }
+}
+/// All callers of one rate limiter should pass the same `limit`, `period_ms` and `burst`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireRateRequest {
+    /// Name of the rate limiter.
+    #[prost(string, tag = "1")]
+    pub limiter: ::prost::alloc::string::String,
+    /// Number of permits per period. Minimum: 1.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    /// Length of the period, in milliseconds. Default: 1 s.
+    #[prost(uint64, tag = "3")]
+    pub period_ms: u64,
+    /// Maximum number of permits that accumulate while the limiter is idle. Default: `limit`.
+    #[prost(uint32, tag = "4")]
+    pub burst: u32,
+    /// Number of permits to acquire, at most `burst`. Default: 1.
+    #[prost(uint32, tag = "5")]
+    pub permits: u32,
+    /// Maximum time to wait, in milliseconds. 0 tries once without waiting. If unset, the call waits indefinitely.
+    #[prost(uint32, optional, tag = "6")]
+    pub wait_ms: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireRateResponse {
+    /// Whether the caller has the permits.
+    #[prost(bool, tag = "1")]
+    pub acquired: bool,
+    /// If `acquired` is false, the time in milliseconds until the permits would have been valid.
+    #[prost(uint64, tag = "2")]
+    pub retry_after_ms: u64,
+}
+/// The result of a run-once task.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OnceResult {
+    /// The variant depends on the bytes, not on how the result was stored.
+    #[prost(oneof = "once_result::Content", tags = "1, 2")]
+    pub content: ::core::option::Option<once_result::Content>,
+}
+/// Nested message and enum types in `OnceResult`.
+pub mod once_result {
+    /// The variant depends on the bytes, not on how the result was stored.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        /// A result that is valid UTF-8.
+        #[prost(string, tag = "1")]
+        Text(::prost::alloc::string::String),
+        /// Any other result.
+        #[prost(bytes, tag = "2")]
+        Data(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteOnceRequest {
+    /// Name of the task.
+    #[prost(string, tag = "1")]
+    pub once: ::prost::alloc::string::String,
+    /// Fencing token of the hold.
+    #[prost(int64, tag = "2")]
+    pub fencing_token: i64,
+    /// Result to store. Default: empty.
+    #[prost(oneof = "complete_once_request::Content", tags = "3, 4")]
+    pub content: ::core::option::Option<complete_once_request::Content>,
+}
+/// Nested message and enum types in `CompleteOnceRequest`.
+pub mod complete_once_request {
+    /// Result to store. Default: empty.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        #[prost(string, tag = "3")]
+        Text(::prost::alloc::string::String),
+        #[prost(bytes, tag = "4")]
+        Data(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteOnceResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOnceRequest {
+    /// Name of the task.
+    #[prost(string, tag = "1")]
+    pub once: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOnceResponse {
+    /// The stored result. Absent if the task has not completed.
+    #[prost(message, optional, tag = "1")]
+    pub result: ::core::option::Option<OnceResult>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetOnceRequest {
+    /// Name of the task.
+    #[prost(string, tag = "1")]
+    pub once: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetOnceResponse {
+    /// False if the task had no result.
+    #[prost(bool, tag = "1")]
+    pub forgotten: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierRequest {
@@ -1276,6 +1950,51 @@ pub mod past_hold {
         }
     }
 }
+/// The state of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobState {
+    /// Not a valid state.
+    Unspecified = 0,
+    /// Ready to be claimed.
+    Available = 1,
+    /// Claimed by a worker.
+    Claimed = 2,
+    /// Delayed by its producer, or in retry backoff.
+    Delayed = 3,
+    /// Blocked by an earlier job of its group.
+    Blocked = 4,
+    /// In the dead-letter queue.
+    Dead = 5,
+}
+impl JobState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "JOB_STATE_UNSPECIFIED",
+            Self::Available => "AVAILABLE",
+            Self::Claimed => "CLAIMED",
+            Self::Delayed => "DELAYED",
+            Self::Blocked => "BLOCKED",
+            Self::Dead => "DEAD",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "AVAILABLE" => Some(Self::Available),
+            "CLAIMED" => Some(Self::Claimed),
+            "DELAYED" => Some(Self::Delayed),
+            "BLOCKED" => Some(Self::Blocked),
+            "DEAD" => Some(Self::Dead),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod baton_client {
     #![allow(
@@ -1287,7 +2006,8 @@ pub mod baton_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Locks, elections, semaphores, job queues, counters, latches, barriers, service discovery and write guards.
+    /// Locks, elections, semaphores, job queues, schedules, rate limiters, run-once tasks, counters, latches, barriers, service
+    /// discovery and write guards.
     ///
     /// Consistency: any voting member serves any RPC. Writes are committed through Raft and unary reads are linearizable, so both
     /// require a quorum.
@@ -1905,7 +2625,8 @@ pub mod baton_client {
         /// Enqueues several jobs in order. Enqueues none if a job is invalid or the queue would exceed `capacity`
         /// (`RESOURCE_EXHAUSTED`).
         ///
-        /// Jobs are committed in batches of at most 60, so a failed call may have enqueued only the first batches. A retry with the same
+        /// The jobs are committed atomically, unless they are too many or too large for one Raft entry. Such a call is validated as a
+        /// whole and committed in parts. If a later part fails, the error says how many jobs were enqueued, and a retry with the same
         /// request ID enqueues the rest without duplicates.
         ///
         /// POST /v1/queue/push-all
@@ -1956,6 +2677,58 @@ pub mod baton_client {
             let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/TakeJobs");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "TakeJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges finished jobs and claims the next ones in one commit, which is the fastest way to run a worker. Either part may
+        /// be empty. Otherwise behaves like `AcknowledgeJobs` followed by `TakeJobs`. The acknowledgements are committed before the call
+        /// starts to wait. Without a request ID, the retry of a call that failed may list them in `lost`.
+        ///
+        /// POST /v1/queue/next
+        pub async fn next_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NextJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::NextJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/NextJobs");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "NextJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
+        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
+        /// claimed with this fencing token.
+        ///
+        /// POST /v1/queue/extend-job
+        pub async fn extend_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ExtendJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ExtendJob"));
             self.inner.unary(req, path, codec).await
         }
         /// Restarts the visibility timeout of all jobs claimed with a session. Safe to retry without a request ID. Fails with
@@ -2198,6 +2971,446 @@ pub mod baton_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "QueueStats"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of the queues that have jobs, idle workers, settings or schedules. Omits queues that the caller may not read.
+        ///
+        /// POST /v1/queue/list
+        pub async fn list_queues(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListQueues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListQueues"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a queue's policy and job counts. A queue that was never used is empty and has no policy.
+        ///
+        /// POST /v1/queue/get
+        pub async fn get_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetQueue");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the policy that is stored with a queue. The policy applies to jobs that are already queued.
+        ///
+        /// POST /v1/queue/policy
+        pub async fn set_queue_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQueuePolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQueuePolicyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SetQueuePolicy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "SetQueuePolicy"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops the delivery of a queue's jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed.
+        /// Idempotent.
+        ///
+        /// POST /v1/queue/pause
+        pub async fn pause_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/PauseQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PauseQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Resumes the delivery of a paused queue's jobs. Idempotent.
+        ///
+        /// POST /v1/queue/resume
+        pub async fn resume_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ResumeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ResumeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue's jobs, and keeps its policy and schedules. Jobs are deleted in batches, so a failed call may have deleted
+        /// only some; call again to delete the rest.
+        ///
+        /// POST /v1/queue/purge
+        pub async fn purge_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/PurgeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PurgeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of a queue's jobs in one state, without claiming them.
+        ///
+        /// POST /v1/queue/jobs
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ListJobs");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
+        /// pushed.
+        ///
+        /// POST /v1/queue/job
+        pub async fn get_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
+        /// Each job is cancelled atomically, and the response reports the outcome of each.
+        ///
+        /// POST /v1/queue/cancel
+        pub async fn cancel_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/CancelJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "CancelJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes jobs that are delayed or in retry backoff available immediately. The response reports the outcome of each.
+        ///
+        /// POST /v1/queue/run-now
+        pub async fn run_jobs_now(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunJobsNowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunJobsNowResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/RunJobsNow",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "RunJobsNow"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates or replaces a schedule, which pushes a job at each tick of a cron expression. Each tick pushes at most one job, even
+        /// across leader changes. Setting an unchanged schedule has no effect, so every instance of a service may set it at startup.
+        ///
+        /// POST /v1/schedule/set
+        pub async fn set_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScheduleInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SetSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "SetSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a schedule, and keeps the jobs that it has pushed. Idempotent.
+        ///
+        /// POST /v1/schedule/delete
+        pub async fn delete_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DeleteSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DeleteSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of schedules with their next run and last result, including the cron jobs that clients run themselves, such as
+        /// those of `batonctl run`. Omits schedules that the caller may not read.
+        ///
+        /// POST /v1/schedule/list
+        pub async fn list_schedules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListSchedules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ListSchedules"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acquires permits from a cluster-wide rate limiter, and responds when they are valid. If they cannot become valid within
+        /// `wait_ms`, responds immediately and consumes none. A call that is cancelled while it waits consumes none either.
+        ///
+        /// POST /v1/rate/acquire
+        pub async fn acquire_rate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcquireRateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcquireRateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/AcquireRate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "AcquireRate"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
+        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token is not that of the current holder.
+        ///
+        /// POST /v1/once/complete
+        pub async fn complete_once(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompleteOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteOnceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/CompleteOnce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "CompleteOnce"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the result of a run-once task, if it has completed.
+        ///
+        /// POST /v1/once/get
+        pub async fn get_once(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetOnceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetOnce");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetOnce"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes the result of a run-once task, so that the task can run again. Idempotent.
+        ///
+        /// POST /v1/once/forget
+        pub async fn forget_once(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForgetOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetOnceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ForgetOnce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ForgetOnce"));
             self.inner.unary(req, path, codec).await
         }
         /// Closes a barrier, so that `WaitAtBarrier` blocks until it is opened. Succeeds if the barrier is already closed.
@@ -2788,7 +4001,8 @@ pub mod baton_server {
         /// Enqueues several jobs in order. Enqueues none if a job is invalid or the queue would exceed `capacity`
         /// (`RESOURCE_EXHAUSTED`).
         ///
-        /// Jobs are committed in batches of at most 60, so a failed call may have enqueued only the first batches. A retry with the same
+        /// The jobs are committed atomically, unless they are too many or too large for one Raft entry. Such a call is validated as a
+        /// whole and committed in parts. If a later part fails, the error says how many jobs were enqueued, and a retry with the same
         /// request ID enqueues the rest without duplicates.
         ///
         /// POST /v1/queue/push-all
@@ -2811,6 +4025,30 @@ pub mod baton_server {
             request: tonic::Request<super::TakeJobsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TakeJobsResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges finished jobs and claims the next ones in one commit, which is the fastest way to run a worker. Either part may
+        /// be empty. Otherwise behaves like `AcknowledgeJobs` followed by `TakeJobs`. The acknowledgements are committed before the call
+        /// starts to wait. Without a request ID, the retry of a call that failed may list them in `lost`.
+        ///
+        /// POST /v1/queue/next
+        async fn next_jobs(
+            &self,
+            request: tonic::Request<super::NextJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::NextJobsResponse>,
+            tonic::Status,
+        >;
+        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
+        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
+        /// claimed with this fencing token.
+        ///
+        /// POST /v1/queue/extend-job
+        async fn extend_job(
+            &self,
+            request: tonic::Request<super::ExtendJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendJobResponse>,
             tonic::Status,
         >;
         /// Restarts the visibility timeout of all jobs claimed with a session. Safe to retry without a request ID. Fails with
@@ -2909,6 +4147,172 @@ pub mod baton_server {
             request: tonic::Request<super::QueueStatsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::QueueStatsResponse>,
+            tonic::Status,
+        >;
+        /// Lists one page of the queues that have jobs, idle workers, settings or schedules. Omits queues that the caller may not read.
+        ///
+        /// POST /v1/queue/list
+        async fn list_queues(
+            &self,
+            request: tonic::Request<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Returns a queue's policy and job counts. A queue that was never used is empty and has no policy.
+        ///
+        /// POST /v1/queue/get
+        async fn get_queue(
+            &self,
+            request: tonic::Request<super::GetQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueInfo>, tonic::Status>;
+        /// Changes the policy that is stored with a queue. The policy applies to jobs that are already queued.
+        ///
+        /// POST /v1/queue/policy
+        async fn set_queue_policy(
+            &self,
+            request: tonic::Request<super::SetQueuePolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQueuePolicyResponse>,
+            tonic::Status,
+        >;
+        /// Stops the delivery of a queue's jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed.
+        /// Idempotent.
+        ///
+        /// POST /v1/queue/pause
+        async fn pause_queue(
+            &self,
+            request: tonic::Request<super::PauseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseQueueResponse>,
+            tonic::Status,
+        >;
+        /// Resumes the delivery of a paused queue's jobs. Idempotent.
+        ///
+        /// POST /v1/queue/resume
+        async fn resume_queue(
+            &self,
+            request: tonic::Request<super::ResumeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a queue's jobs, and keeps its policy and schedules. Jobs are deleted in batches, so a failed call may have deleted
+        /// only some; call again to delete the rest.
+        ///
+        /// POST /v1/queue/purge
+        async fn purge_queue(
+            &self,
+            request: tonic::Request<super::PurgeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Lists one page of a queue's jobs in one state, without claiming them.
+        ///
+        /// POST /v1/queue/jobs
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
+        /// pushed.
+        ///
+        /// POST /v1/queue/job
+        async fn get_job(
+            &self,
+            request: tonic::Request<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status>;
+        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
+        /// Each job is cancelled atomically, and the response reports the outcome of each.
+        ///
+        /// POST /v1/queue/cancel
+        async fn cancel_jobs(
+            &self,
+            request: tonic::Request<super::CancelJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        >;
+        /// Makes jobs that are delayed or in retry backoff available immediately. The response reports the outcome of each.
+        ///
+        /// POST /v1/queue/run-now
+        async fn run_jobs_now(
+            &self,
+            request: tonic::Request<super::RunJobsNowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunJobsNowResponse>,
+            tonic::Status,
+        >;
+        /// Creates or replaces a schedule, which pushes a job at each tick of a cron expression. Each tick pushes at most one job, even
+        /// across leader changes. Setting an unchanged schedule has no effect, so every instance of a service may set it at startup.
+        ///
+        /// POST /v1/schedule/set
+        async fn set_schedule(
+            &self,
+            request: tonic::Request<super::SetScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScheduleInfo>, tonic::Status>;
+        /// Deletes a schedule, and keeps the jobs that it has pushed. Idempotent.
+        ///
+        /// POST /v1/schedule/delete
+        async fn delete_schedule(
+            &self,
+            request: tonic::Request<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        >;
+        /// Lists one page of schedules with their next run and last result, including the cron jobs that clients run themselves, such as
+        /// those of `batonctl run`. Omits schedules that the caller may not read.
+        ///
+        /// POST /v1/schedule/list
+        async fn list_schedules(
+            &self,
+            request: tonic::Request<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        >;
+        /// Acquires permits from a cluster-wide rate limiter, and responds when they are valid. If they cannot become valid within
+        /// `wait_ms`, responds immediately and consumes none. A call that is cancelled while it waits consumes none either.
+        ///
+        /// POST /v1/rate/acquire
+        async fn acquire_rate(
+            &self,
+            request: tonic::Request<super::AcquireRateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcquireRateResponse>,
+            tonic::Status,
+        >;
+        /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
+        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token is not that of the current holder.
+        ///
+        /// POST /v1/once/complete
+        async fn complete_once(
+            &self,
+            request: tonic::Request<super::CompleteOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteOnceResponse>,
+            tonic::Status,
+        >;
+        /// Returns the result of a run-once task, if it has completed.
+        ///
+        /// POST /v1/once/get
+        async fn get_once(
+            &self,
+            request: tonic::Request<super::GetOnceRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetOnceResponse>, tonic::Status>;
+        /// Deletes the result of a run-once task, so that the task can run again. Idempotent.
+        ///
+        /// POST /v1/once/forget
+        async fn forget_once(
+            &self,
+            request: tonic::Request<super::ForgetOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetOnceResponse>,
             tonic::Status,
         >;
         /// Closes a barrier, so that `WaitAtBarrier` blocks until it is opened. Succeeds if the barrier is already closed.
@@ -3054,7 +4458,8 @@ pub mod baton_server {
             request: tonic::Request<super::HistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
     }
-    /// Locks, elections, semaphores, job queues, counters, latches, barriers, service discovery and write guards.
+    /// Locks, elections, semaphores, job queues, schedules, rate limiters, run-once tasks, counters, latches, barriers, service
+    /// discovery and write guards.
     ///
     /// Consistency: any voting member serves any RPC. Writes are committed through Raft and unary reads are linearizable, so both
     /// require a quorum.
@@ -4117,6 +5522,92 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
+                "/baton.v1.Baton/NextJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct NextJobsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::NextJobsRequest>
+                    for NextJobsSvc<T> {
+                        type Response = super::NextJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::NextJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::next_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = NextJobsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ExtendJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExtendJobSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ExtendJobRequest>
+                    for ExtendJobSvc<T> {
+                        type Response = super::ExtendJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExtendJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::extend_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExtendJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/baton.v1.Baton/ExtendJobs" => {
                     #[allow(non_camel_case_types)]
                     struct ExtendJobsSvc<T: Baton>(pub Arc<T>);
@@ -4493,6 +5984,745 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = QueueStatsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListQueues" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQueuesSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListQueuesRequest>
+                    for ListQueuesSvc<T> {
+                        type Response = super::ListQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_queues(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQueuesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetQueueSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::GetQueueRequest>
+                    for GetQueueSvc<T> {
+                        type Response = super::QueueInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/SetQueuePolicy" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetQueuePolicySvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::SetQueuePolicyRequest>
+                    for SetQueuePolicySvc<T> {
+                        type Response = super::SetQueuePolicyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetQueuePolicyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::set_queue_policy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetQueuePolicySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/PauseQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseQueueSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::PauseQueueRequest>
+                    for PauseQueueSvc<T> {
+                        type Response = super::PauseQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::pause_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ResumeQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeQueueSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ResumeQueueRequest>
+                    for ResumeQueueSvc<T> {
+                        type Response = super::ResumeQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::resume_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/PurgeQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeQueueSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::PurgeQueueRequest>
+                    for PurgeQueueSvc<T> {
+                        type Response = super::PurgeQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::purge_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = super::ListJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetJobSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::GetJobRequest>
+                    for GetJobSvc<T> {
+                        type Response = super::JobInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/CancelJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelJobsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::CancelJobsRequest>
+                    for CancelJobsSvc<T> {
+                        type Response = super::CancelJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::cancel_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelJobsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/RunJobsNow" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunJobsNowSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::RunJobsNowRequest>
+                    for RunJobsNowSvc<T> {
+                        type Response = super::RunJobsNowResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunJobsNowRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::run_jobs_now(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunJobsNowSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/SetSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetScheduleSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SetScheduleRequest>
+                    for SetScheduleSvc<T> {
+                        type Response = super::ScheduleInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::set_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DeleteSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteScheduleSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DeleteScheduleRequest>
+                    for DeleteScheduleSvc<T> {
+                        type Response = super::DeleteScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::delete_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListSchedules" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSchedulesSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::ListSchedulesRequest>
+                    for ListSchedulesSvc<T> {
+                        type Response = super::ListSchedulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSchedulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_schedules(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSchedulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/AcquireRate" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcquireRateSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::AcquireRateRequest>
+                    for AcquireRateSvc<T> {
+                        type Response = super::AcquireRateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcquireRateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::acquire_rate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcquireRateSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/CompleteOnce" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompleteOnceSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::CompleteOnceRequest>
+                    for CompleteOnceSvc<T> {
+                        type Response = super::CompleteOnceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompleteOnceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::complete_once(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompleteOnceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetOnce" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetOnceSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::GetOnceRequest>
+                    for GetOnceSvc<T> {
+                        type Response = super::GetOnceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetOnceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_once(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetOnceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ForgetOnce" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForgetOnceSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ForgetOnceRequest>
+                    for ForgetOnceSvc<T> {
+                        type Response = super::ForgetOnceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForgetOnceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::forget_once(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForgetOnceSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -84,6 +84,18 @@
         "/baton.v1.Baton/Line",
     ),
     (
+        "/v1/once/complete",
+        "/baton.v1.Baton/CompleteOnce",
+    ),
+    (
+        "/v1/once/forget",
+        "/baton.v1.Baton/ForgetOnce",
+    ),
+    (
+        "/v1/once/get",
+        "/baton.v1.Baton/GetOnce",
+    ),
+    (
         "/v1/proclaim",
         "/baton.v1.Baton/Proclaim",
     ),
@@ -94,6 +106,10 @@
     (
         "/v1/queue/acknowledge-all",
         "/baton.v1.Baton/AcknowledgeJobs",
+    ),
+    (
+        "/v1/queue/cancel",
+        "/baton.v1.Baton/CancelJobs",
     ),
     (
         "/v1/queue/dead",
@@ -108,8 +124,44 @@
         "/baton.v1.Baton/ExtendJobs",
     ),
     (
+        "/v1/queue/extend-job",
+        "/baton.v1.Baton/ExtendJob",
+    ),
+    (
         "/v1/queue/fail",
         "/baton.v1.Baton/FailJob",
+    ),
+    (
+        "/v1/queue/get",
+        "/baton.v1.Baton/GetQueue",
+    ),
+    (
+        "/v1/queue/job",
+        "/baton.v1.Baton/GetJob",
+    ),
+    (
+        "/v1/queue/jobs",
+        "/baton.v1.Baton/ListJobs",
+    ),
+    (
+        "/v1/queue/list",
+        "/baton.v1.Baton/ListQueues",
+    ),
+    (
+        "/v1/queue/next",
+        "/baton.v1.Baton/NextJobs",
+    ),
+    (
+        "/v1/queue/pause",
+        "/baton.v1.Baton/PauseQueue",
+    ),
+    (
+        "/v1/queue/policy",
+        "/baton.v1.Baton/SetQueuePolicy",
+    ),
+    (
+        "/v1/queue/purge",
+        "/baton.v1.Baton/PurgeQueue",
     ),
     (
         "/v1/queue/push",
@@ -120,12 +172,20 @@
         "/baton.v1.Baton/PushJobs",
     ),
     (
+        "/v1/queue/resume",
+        "/baton.v1.Baton/ResumeQueue",
+    ),
+    (
         "/v1/queue/return",
         "/baton.v1.Baton/ReturnJob",
     ),
     (
         "/v1/queue/revive",
         "/baton.v1.Baton/ReviveJobs",
+    ),
+    (
+        "/v1/queue/run-now",
+        "/baton.v1.Baton/RunJobsNow",
     ),
     (
         "/v1/queue/stats",
@@ -148,8 +208,24 @@
         "/baton.v1.Baton/SetQuota",
     ),
     (
+        "/v1/rate/acquire",
+        "/baton.v1.Baton/AcquireRate",
+    ),
+    (
         "/v1/release",
         "/baton.v1.Baton/Release",
+    ),
+    (
+        "/v1/schedule/delete",
+        "/baton.v1.Baton/DeleteSchedule",
+    ),
+    (
+        "/v1/schedule/list",
+        "/baton.v1.Baton/ListSchedules",
+    ),
+    (
+        "/v1/schedule/set",
+        "/baton.v1.Baton/SetSchedule",
     ),
     (
         "/v1/semaphore/limit",

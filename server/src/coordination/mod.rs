@@ -14,11 +14,15 @@ pub(crate) mod hold;
 pub(crate) mod holders;
 pub(crate) mod job_queue;
 pub(crate) mod latch;
+pub(crate) mod leader;
 pub(crate) mod observe;
 pub(crate) mod permission;
 pub(crate) mod presence;
 pub(crate) mod quotas;
+pub(crate) mod rate_limiter;
 pub(crate) mod retention;
+pub(crate) mod run_once;
+pub(crate) mod schedule;
 pub(crate) mod session;
 pub mod wait_queue;
 pub(crate) mod write_guards;
@@ -46,6 +50,7 @@ use wait_queue::WaitQueues;
 pub(crate) struct Coordinator {
     pub rpc: Context,
     pub wait_queues: WaitQueues,
+    pub rate_limiters: Arc<rate_limiter::RateLimiters>,
     pub job_queues: Arc<JobQueues>,
 }
 
@@ -56,7 +61,13 @@ impl Coordinator {
         let coordinator = Self {
             rpc,
             wait_queues,
+            rate_limiters: Arc::default(),
             job_queues: Arc::default(),
+        };
+        let retention = job_queue::manage::expire_dead_jobs(coordinator.clone());
+        let schedules = schedule::run(coordinator.clone());
+        let work = async {
+            tokio::join!(work, schedules, retention);
         };
         (coordinator, work)
     }

@@ -156,7 +156,7 @@ impl Node {
         for (id, urls) in &options.members {
             peers.set_urls(*id, urls.clone());
         }
-        let recovered = recovery::recover(&options, &peers, &log, &*store, loaded).await?;
+        let recovered = recovery::recover(&options, &peers, &log, &store, loaded).await?;
         if recovered.membership.removed.contains(&me) && !planted(Mutant::RemovedVotes) {
             return Err(io::Error::other(REMOVED_MEMBER_HELP));
         }

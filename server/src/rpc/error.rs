@@ -51,7 +51,12 @@ pub enum RpcError {
     TooLargeToWatch,
     InvalidGroup,
     InvalidQuota(Arc<str>),
+    InvalidSchedule(Arc<str>),
     DelayInGroup,
+    InvalidQueueRequest(Arc<str>),
+    InvalidRate(Arc<str>),
+    /// A run-once task with this name.
+    InvalidTask(Arc<str>),
     RangeStreamSorted,
     RangeStreamFiltered,
     DowngradeFormat,
@@ -73,7 +78,14 @@ pub enum RpcError {
     /// A retry of the same call has arrived and gets the response instead.
     SupersededByRetry,
     JobNotHeld,
+    JobNotFound,
+    /// A queue's keys do not follow its layout.
+    InvalidQueueKeys(Arc<str>),
+    /// A call failed with this message after some of its writes took effect.
+    PartlyApplied(Arc<str>),
     NotHeld(Arc<NotHeld>),
+    /// The lock of a run-once task is not held with this fencing token.
+    TaskNotHeld(i64),
     GuardLocksOut,
     GuardNotFound,
     QuotaExceeded(Arc<QuotaExceeded>),
@@ -92,6 +104,9 @@ pub enum RpcError {
     RetryDiffers,
     AnswerTooLong,
     QueueFull,
+    /// A later part of a PushJobs call failed, with this code and description.
+    PartlyPushed(Code, Arc<str>),
+    QueueStepsUnsupported,
     // Requests sent to the wrong member.
     NotLeader,
     NotForLearner,
@@ -214,7 +229,7 @@ impl RpcError {
             ),
             Self::MissingHoldTarget => (
                 InvalidArgument,
-                "baton: say what to hold: name a `lock`, `semaphore`, `election`, `queue`, `service` or `group`",
+                "baton: say what to hold: name a `lock`, `semaphore`, `election`, `queue`, `service`, `group` or `once`",
             ),
             Self::NoElection => (
                 InvalidArgument,
@@ -278,6 +293,9 @@ impl RpcError {
                 InvalidArgument,
                 "baton: a job of a group begins when the one before it is done: leave out the group or the delay",
             ),
+            Self::InvalidRate(_) => (InvalidArgument, "baton: invalid rate limiter request"),
+            Self::InvalidTask(_) => (InvalidArgument, "baton: invalid task name"),
+            Self::TaskNotHeld(_) => (FailedPrecondition, "baton: the task's lock is not held"),
             Self::RangeStreamSorted => (
                 Unimplemented,
                 "RangeStream does not support custom sort orders",
@@ -342,8 +360,16 @@ impl RpcError {
                 AlreadyExists,
                 "baton: this request took effect when it was first sent; its answer was too long to be remembered",
             ),
+            Self::InvalidQueueRequest(_) => (InvalidArgument, "baton: invalid request"),
+            Self::JobNotFound => (
+                NotFound,
+                "baton: job not found: it was acknowledged, cancelled or never pushed",
+            ),
+            Self::InvalidQueueKeys(_) => (FailedPrecondition, "baton: cannot read the queue"),
+            Self::PartlyApplied(_) => (Unknown, "baton: the call was applied only in part"),
             Self::GuardNotFound => (NotFound, "baton: there is no guard for this prefix"),
             Self::InvalidQuota(_) => (InvalidArgument, "baton: invalid quota"),
+            Self::InvalidSchedule(_) => (InvalidArgument, "baton: invalid schedule"),
             Self::QuotaExceeded(_) => (ResourceExhausted, "baton: quota exceeded"),
             Self::RateLimited(_) => (ResourceExhausted, "baton: rate limit exceeded"),
             Self::QuotaNotFound => (
@@ -381,6 +407,11 @@ impl RpcError {
             Self::NoSuccessor => (
                 FailedPrecondition,
                 "baton: there is no such candidate with a priority, or others stand in line before it",
+            ),
+            Self::PartlyPushed(code, _) => (*code, "baton: push incomplete"),
+            Self::QueueStepsUnsupported => (
+                Unimplemented,
+                "baton: `client_renews` and `abandon` are unavailable until all members are upgraded",
             ),
             Self::QueueFull => (
                 ResourceExhausted,
@@ -540,10 +571,26 @@ impl From<RpcError> for Status {
             RpcError::InvalidQuota(why) | RpcError::RateLimited(why) => {
                 Self::new(code, format!("{text}: {why}"))
             }
+            RpcError::InvalidSchedule(why) => Self::new(code, format!("{text}: {why}")),
+            RpcError::InvalidQueueRequest(why)
+            | RpcError::InvalidQueueKeys(why)
+            | RpcError::PartlyApplied(why) => Self::new(code, format!("{text}: {why}")),
+            RpcError::InvalidRate(why) => Self::new(code, format!("{text}: {why}")),
+            RpcError::InvalidTask(name) => Self::new(
+                code,
+                format!("{text} {name:?}: `once` must not be empty or contain \"/\""),
+            ),
+            RpcError::TaskNotHeld(token) => Self::new(
+                code,
+                format!(
+                    "{text} with fencing token {token}: the hold was lost, or the task has already completed; check with GetOnce"
+                ),
+            ),
             RpcError::TooManyQuotas => Self::new(
                 code,
                 format!("{text}: a cluster has at most {QUOTAS_MAX}; remove one first"),
             ),
+            RpcError::PartlyPushed(_, why) => Self::new(code, format!("{text}: {why}")),
             RpcError::Deadlock(cycle) => Self::new(code, format!("{text}: {cycle}")),
             RpcError::TooManyLocks(count) => {
                 let max = baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;

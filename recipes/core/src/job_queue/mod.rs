@@ -14,6 +14,7 @@
 //! | claimed | deleted, delayed or dead | [`finish`], by [`Disposition`] |
 //! | dead | available or blocked | [`revive`] |
 //! | dead | deleted | [`discard`] |
+//! | any | deleted | a cancellation or purge, in [`manage`] |
 
 mod claim;
 mod dead_letter;
@@ -21,17 +22,21 @@ mod finish;
 pub mod id;
 mod job;
 mod keys;
+pub mod manage;
 pub mod policy;
 mod push;
 pub mod stats;
+pub mod step;
+mod stored_policy;
 
 pub use claim::{Candidate, Claimant, Claimed, promote};
 pub use dead_letter::{dead_letters, discard, revive};
 pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob};
-pub(crate) use keys::split_key;
+pub use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};
 pub use push::{Batch, duplicate_of};
+pub use stored_policy::{InvalidPolicy, Policy};
 
 #[cfg(test)]
 mod tests;

@@ -14,10 +14,10 @@ use tonic::{Request, Response, Status};
 use crate::base::ack_timeout::AckTimeout;
 use crate::base::core_thread::pausable;
 use crate::coordination::hold::Hold;
-use crate::coordination::job_queue::{Queue, poll};
+use crate::coordination::job_queue::{Queue, manage, poll, visibility};
 use crate::coordination::{
     Coordinator, barrier, check_segment, counter, discovery, follow, history, latch, quotas,
-    write_guards,
+    rate_limiter, run_once, schedule, write_guards,
 };
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
@@ -401,7 +401,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::ExtendJobsResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
         let safe_ms =
-            poll::extend(&self.coordinator, &caller, request.into_inner().session).await?;
+            visibility::extend(&self.coordinator, &caller, request.into_inner().session).await?;
         Ok(Response::new(pb::ExtendJobsResponse { safe_ms }))
     }
 
@@ -446,8 +446,8 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::FailJobResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("FailJob", request)?;
         let queue = Queue::new(request.queue.clone())?;
-        let failed = queue.fail(&self.coordinator, &caller, &request);
-        self.deduplicate(&caller, failed).await
+        let failed = queue.fail(&self.coordinator, &caller, request);
+        Ok(Response::new(failed.await?))
     }
 
     async fn return_job(
@@ -455,15 +455,9 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ReturnJobRequest>,
     ) -> Result<Response<pb::ReturnJobResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("ReturnJob", request)?;
-        let pb::ReturnJobRequest {
-            queue,
-            id,
-            fencing_token,
-        } = request;
-        let queue = Queue::new(queue)?;
-        let returned = queue.release(&self.coordinator, &caller, &id, fencing_token);
-        self.deduplicate(&caller, returned.map_ok(|()| pb::ReturnJobResponse {}))
-            .await
+        let queue = Queue::new(request.queue.clone())?;
+        let returned = queue.release(&self.coordinator, &caller, request);
+        Ok(Response::new(returned.await?))
     }
 
     async fn dead_jobs(
@@ -482,9 +476,9 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ReviveJobsRequest>,
     ) -> Result<Response<pb::ReviveJobsResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("ReviveJobs", request)?;
-        let pb::ReviveJobsRequest { queue, ids } = request;
+        let pb::ReviveJobsRequest { queue, ids, all } = request;
         let queue = Queue::new(queue)?;
-        let revived = queue.revive(&self.coordinator, &caller, &ids).await?;
+        let revived = queue.revive(&self.coordinator, &caller, &ids, all).await?;
         Ok(Response::new(pb::ReviveJobsResponse { revived }))
     }
 
@@ -493,9 +487,9 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::DiscardJobsRequest>,
     ) -> Result<Response<pb::DiscardJobsResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("DiscardJobs", request)?;
-        let pb::DiscardJobsRequest { queue, ids } = request;
+        let pb::DiscardJobsRequest { queue, ids, all } = request;
         let queue = Queue::new(queue)?;
-        let discarded = queue.discard(&self.coordinator, &caller, &ids).await?;
+        let discarded = queue.discard(&self.coordinator, &caller, &ids, all).await?;
         Ok(Response::new(pb::DiscardJobsResponse { discarded }))
     }
 
@@ -507,6 +501,185 @@ impl pb::baton_server::Baton for Baton {
         let queue = Queue::new(request.into_inner().queue)?;
         let stats = queue.stats(&self.coordinator, &caller).await?;
         Ok(Response::new(stats))
+    }
+
+    async fn next_jobs(
+        &self,
+        mut request: Request<pb::NextJobsRequest>,
+    ) -> Result<Response<pb::NextJobsResponse>, Status> {
+        let core = self.coordinator.core();
+        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        // Without this field, the request equals the one that it abandons.
+        let abandon = std::mem::take(&mut request.get_mut().abandon);
+        let (caller, request) = self.coordinator.admit_write("NextJobs", request)?;
+        let request = pb::NextJobsRequest { abandon, ..request };
+        tokio::select! {
+            biased;
+            next = poll::next(&self.coordinator, caller, request) => Ok(next?),
+            error = end => Err(error.into()),
+        }
+    }
+
+    async fn extend_job(
+        &self,
+        request: Request<pb::ExtendJobRequest>,
+    ) -> Result<Response<pb::ExtendJobResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let response = visibility::extend_job(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(response.await?))
+    }
+
+    async fn list_queues(
+        &self,
+        request: Request<pb::ListQueuesRequest>,
+    ) -> Result<Response<pb::ListQueuesResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let response = manage::list_queues(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(response.await?))
+    }
+
+    async fn get_queue(
+        &self,
+        request: Request<pb::GetQueueRequest>,
+    ) -> Result<Response<pb::QueueInfo>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let response = manage::get_queue(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(response.await?))
+    }
+
+    async fn set_queue_policy(
+        &self,
+        request: Request<pb::SetQueuePolicyRequest>,
+    ) -> Result<Response<pb::SetQueuePolicyResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("SetQueuePolicy", request)?;
+        let response = manage::set_policy(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn pause_queue(
+        &self,
+        request: Request<pb::PauseQueueRequest>,
+    ) -> Result<Response<pb::PauseQueueResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("PauseQueue", request)?;
+        let response = manage::pause(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn resume_queue(
+        &self,
+        request: Request<pb::ResumeQueueRequest>,
+    ) -> Result<Response<pb::ResumeQueueResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("ResumeQueue", request)?;
+        let response = manage::resume(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn purge_queue(
+        &self,
+        request: Request<pb::PurgeQueueRequest>,
+    ) -> Result<Response<pb::PurgeQueueResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("PurgeQueue", request)?;
+        let response = manage::purge(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn list_jobs(
+        &self,
+        request: Request<pb::ListJobsRequest>,
+    ) -> Result<Response<pb::ListJobsResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let response = manage::list_jobs(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(response.await?))
+    }
+
+    async fn get_job(
+        &self,
+        request: Request<pb::GetJobRequest>,
+    ) -> Result<Response<pb::JobInfo>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let response = manage::get_job(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(response.await?))
+    }
+
+    async fn cancel_jobs(
+        &self,
+        request: Request<pb::CancelJobsRequest>,
+    ) -> Result<Response<pb::CancelJobsResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("CancelJobs", request)?;
+        let response = manage::cancel(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn run_jobs_now(
+        &self,
+        request: Request<pb::RunJobsNowRequest>,
+    ) -> Result<Response<pb::RunJobsNowResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("RunJobsNow", request)?;
+        let response = manage::run_now(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn set_schedule(
+        &self,
+        request: Request<pb::SetScheduleRequest>,
+    ) -> Result<Response<pb::ScheduleInfo>, Status> {
+        let (caller, request) = self.coordinator.admit_write("SetSchedule", request)?;
+        let response = schedule::set(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn delete_schedule(
+        &self,
+        request: Request<pb::DeleteScheduleRequest>,
+    ) -> Result<Response<pb::DeleteScheduleResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("DeleteSchedule", request)?;
+        let response = schedule::delete(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn list_schedules(
+        &self,
+        request: Request<pb::ListSchedulesRequest>,
+    ) -> Result<Response<pb::ListSchedulesResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let response = schedule::list(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(response.await?))
+    }
+
+    async fn acquire_rate(
+        &self,
+        request: Request<pb::AcquireRateRequest>,
+    ) -> Result<Response<pb::AcquireRateResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("AcquireRate", request)?;
+        let response = rate_limiter::acquire(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn complete_once(
+        &self,
+        request: Request<pb::CompleteOnceRequest>,
+    ) -> Result<Response<pb::CompleteOnceResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("CompleteOnce", request)?;
+        let response = run_once::complete(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
+    }
+
+    async fn get_once(
+        &self,
+        request: Request<pb::GetOnceRequest>,
+    ) -> Result<Response<pb::GetOnceResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let response = run_once::get(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(response.await?))
+    }
+
+    async fn forget_once(
+        &self,
+        request: Request<pb::ForgetOnceRequest>,
+    ) -> Result<Response<pb::ForgetOnceResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("ForgetOnce", request)?;
+        let response = run_once::forget(&self.coordinator, &caller, request);
+        Ok(Response::new(response.await?))
     }
 
     async fn close_barrier(

@@ -1,17 +1,24 @@
 //! The job queue of `baton.v1`. [`baton_recipes_core::job_queue`] defines the keys and transactions, so these workers share a
-//! queue with those of the Rust library. This module reads the member's state, proposes, deduplicates retried calls and waits.
+//! queue with those of the Rust library. This module proposes [steps](step), deduplicates retried calls and waits.
 
-mod available;
 mod claim;
 mod dead_letter;
+mod detached;
+mod fallback;
 mod finish;
-mod head_cache;
+pub(crate) mod handoff;
+mod idle;
+pub(crate) mod manage;
 pub(crate) mod poll;
 mod push;
 mod queue;
-mod standby;
+mod record;
+mod shared;
+mod step;
+pub(crate) mod visibility;
 mod workers;
 
-pub(crate) use claim::{ClaimedJob, Worker};
-pub(crate) use head_cache::JobQueues;
+pub(crate) use claim::{ClaimedJob, Resumed};
+pub(crate) use idle::{IdleWorker, Turn};
 pub(crate) use queue::Queue;
+pub(crate) use shared::JobQueues;
