@@ -248,16 +248,23 @@ pub fn noisy(seed: u64, turn: u64, duration_ms: u64) -> Plan {
 /// Returns a run in which lock holders compete with bursts of requests. It has no faults, so that no expired lease is excused.
 fn overloaded(seed: u64, turn: u64) -> Plan {
     let name = format!("overloaded {turn}");
+    let memory_limit = crate::workload::overload::MEMORY_LIMIT_BYTES;
     let workloads = [Workload::Overload, Workload::Lock, Workload::Register];
     with_gates(Plan {
         seed: seed::stream_seed(seed, &name),
         name,
         members: 3,
-        server: Server::default(),
+        server: Server {
+            flags: vec![format!("--memory-limit-bytes={memory_limit}")],
+            ..Server::default()
+        },
         duration_ms: 30_000,
         workloads: workloads.map(load).to_vec(),
         faults: Vec::new(),
-        gates: vec![Gate::new("renewals/timely", 1)],
+        gates: vec![
+            Gate::new("renewals/timely", 1),
+            Gate::new("priorities/shed", 1),
+        ],
     })
 }
 

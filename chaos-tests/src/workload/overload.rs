@@ -22,8 +22,8 @@ use tokio::task::JoinSet;
 use super::Context;
 use super::kv_ops::{get_prefix, put};
 use super::watch::prefix;
-use crate::client::Connection;
-use crate::history::Member;
+use crate::client::{Connection, SHED};
+use crate::history::{Member, Outcome};
 
 /// Workload name in histories.
 pub const WORKLOAD: &str = "overload";
@@ -39,6 +39,18 @@ pub const LARGEST_VALUE: usize = (3 << 19) - 4096;
 
 /// Writers in a burst, and writes per writer.
 const BURST: (usize, usize) = (96, 6);
+
+/// Concurrent writes in a flood, and the size of their values.
+const FLOOD: (usize, usize) = (128, 48 << 10);
+
+/// Maximum number of floods per run.
+const FLOODS_MAX: usize = 3;
+
+/// The number of the client that floods. Random plans have fewer clients.
+const FLOODER: u32 = 3;
+
+/// A memory limit for members, under which one flood is six times as large as their queue of writes.
+pub const MEMORY_LIMIT_BYTES: u64 = 16 << 20;
 
 /// Number of concurrent readers of all keys.
 const READERS: usize = 24;
@@ -81,6 +93,15 @@ impl Overload {
             // Every member must reject an oversized request.
             for member in 1..=self.context.members {
                 self.put_large(member, 2 * LARGEST_VALUE).await;
+            }
+        }
+        if self.number == FLOODER {
+            for _ in 0..FLOODS_MAX {
+                // Members bound bulk writes tightly only once there is lock traffic.
+                self.context.sleep(IDLE).await;
+                if self.context.stopped() || self.flood().await {
+                    break;
+                }
             }
         }
         while !self.context.stopped() {
@@ -132,6 +153,20 @@ impl Overload {
             });
         }
         tasks.join_all().await;
+    }
+
+    /// Sends one member more writes at once than it can queue. Returns whether it shed any.
+    async fn flood(&mut self) -> bool {
+        let ((writes, bytes), member) = (FLOOD, self.member());
+        let mut tasks = JoinSet::new();
+        for _ in 0..writes {
+            let mut client = self.context.client(WORKLOAD, member);
+            let request = put(&format!("{PREFIX}flood"), self.value(bytes), 0);
+            tasks.spawn(async move { client.call(request).await });
+        }
+        let is_shed =
+            |outcome: &Outcome| matches!(outcome, Outcome::Failed(e) if e.message == SHED);
+        tasks.join_all().await.iter().any(is_shed)
     }
 
     /// Writes a large value if the budget allows.
