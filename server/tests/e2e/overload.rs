@@ -1,7 +1,8 @@
 //! Load shedding and the response budget.
 
-use baton_proto::etcdserverpb::PutRequest;
 use baton_proto::etcdserverpb::kv_client::KvClient;
+use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
+use baton_recipes_core::txn;
 use baton_test_cluster::process::Member;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -47,6 +48,46 @@ async fn a_large_read_waits_for_an_unread_response_and_a_small_one_does_not() {
     assert_eq!(small.get_ref().count, 1);
     drop(unread);
     assert_eq!(listing.response().await.unwrap().get_ref().kvs.len(), PAIRS);
+}
+
+#[tokio::test]
+async fn a_large_deletion_waits_for_the_response_budget_only_if_it_returns_its_pairs() {
+    const KEYS: usize = 4096;
+    let program = baton().flag(LITTLE_MEMORY).flag("--max-txn-ops=4096");
+    let cluster = start_cluster(&program, 1).await;
+    let member = &cluster.members[0];
+    let mut client = kv(member);
+    for number in 0..6 {
+        client.put(large_put(number)).await.unwrap();
+    }
+    for prefix in ["a", "b"] {
+        let put = |number| txn::put(&format!("{prefix}/{number}").into(), "".into(), 0);
+        let puts = TxnRequest {
+            success: (0..KEYS).map(put).collect(),
+            ..TxnRequest::default()
+        };
+        client.txn(puts).await.unwrap();
+    }
+    let delete = |prefix: &str, prev_kv| DeleteRangeRequest {
+        key: format!("{prefix}/").into(),
+        range_end: format!("{prefix}0").into(),
+        prev_kv,
+    };
+    let mut idle = kv(member);
+    let unread = idle.range_stream(requests::range("big/", "big0")).await;
+    let unread = unread.unwrap();
+    let silent = client.delete_range(delete("a", false)).await.unwrap();
+    assert_eq!(silent.get_ref().deleted, KEYS as i64);
+    let queued = "baton_requests_queued_total{priority=\"bulk\"}";
+    until_metric(member, queued, |count| count < 1.0).await;
+
+    let returning = delete("b", true);
+    let deletion = Call::start(async move { client.delete_range(returning).await });
+    let waiting = "baton_requests_waiting{priority=\"bulk\"}";
+    until_metric(member, waiting, |count| count >= 1.0).await;
+    drop(unread);
+    let deleted = deletion.response().await.unwrap();
+    assert_eq!(deleted.get_ref().prev_kvs.len(), KEYS);
 }
 
 #[tokio::test]

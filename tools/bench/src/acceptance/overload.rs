@@ -242,6 +242,7 @@ impl Outcome {
         let lost = format!("{} of {}", self.locks_lost, options.holders);
         let failures = format!("{} / {}", loaded.retries, loaded.abandoned);
         let goodput = format!("{} + {}", rate(bulk.reads), rate(bulk.writes));
+        let share = 100.0 * bulk.completed() as f64 / options.seconds as f64 / self.saturating_rate;
         let rows = [
             ("Locks lost", lost),
             (
@@ -261,6 +262,7 @@ impl Outcome {
                 rate(bulk.sent() + bulk.not_sent),
             ),
             ("Bulk per second: completed reads + writes", goodput),
+            ("Bulk completed, % of saturating rate", digits(share)),
             ("Bulk per second: rejected", rate(bulk.rejected)),
             ("Bulk per second: timed out", rate(bulk.timed_out)),
             ("Bulk per second: connection lost", rate(bulk.disconnected)),
