@@ -1,5 +1,6 @@
 //! The job queue RPCs of `baton.v1`, which etcd does not have. `baton-recipes` builds its queue on them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_proto::v1;
@@ -11,7 +12,7 @@ use v1::baton_client::BatonClient;
 use crate::connection::Raw;
 use crate::core::{RequestPolicy, call};
 use crate::endpoints::Choice;
-use crate::retry::Effect;
+use crate::retry::Rpc;
 use crate::simulation::chance;
 use crate::{Client, Error, Refusal};
 
@@ -28,8 +29,13 @@ pub(crate) enum JobApi {
 }
 
 /// The ID of a write. Any member deduplicates a retry that has the same ID, and returns the first response.
-#[derive(Clone, Debug)]
-pub struct RequestId(AsciiMetadataValue);
+///
+/// The cluster remembers the last 100,000 IDs, so retry promptly.
+#[derive(Debug)]
+pub struct RequestId {
+    value: AsciiMetadataValue,
+    is_used: AtomicBool,
+}
 
 impl RequestId {
     /// Returns a new, random ID.
@@ -42,13 +48,16 @@ impl RequestId {
         };
         // Keeps the ID out of the HPACK table, where it would evict the headers that do repeat.
         value.set_sensitive(true);
-        Self(value)
+        Self {
+            value,
+            is_used: AtomicBool::new(false),
+        }
     }
 
     fn attach<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let key = MetadataKey::from_static("baton-request-id");
-        request.metadata_mut().insert(key, self.0.clone());
+        request.metadata_mut().insert(key, self.value.clone());
         request
     }
 }
@@ -85,7 +94,7 @@ impl Client {
             client_renews: true,
             ..v1::NextJobsRequest::default()
         };
-        let policy = self.job_policy(Effect::Read);
+        let policy = self.policy(Rpc::Range);
         match call!(self, policy, BatonClient.next_jobs(probe)) {
             Ok(_) => *self.shared.job_api.lock() = JobApi::Present,
             // A gateway in front of etcd may refuse an unknown RPC with any code.
@@ -109,7 +118,7 @@ impl Client {
         id: &RequestId,
     ) -> Result<v1::NextJobsResponse, Error> {
         let waits = request.wait_ms > 0 && !request.abandon;
-        let mut policy = self.job_policy(Effect::Change);
+        let mut policy = self.job_policy(id);
         policy.limit = policy.limit.filter(|_| !waits);
         let send = |via| async move {
             let mut service = service(via);
@@ -136,7 +145,7 @@ impl Client {
         id: &RequestId,
     ) -> Result<v1::PushJobsResponse, Error> {
         let send = |via| async move { service(via).push_jobs(id.attach(request.clone())).await };
-        self.job_call(self.job_policy(Effect::Change), send).await
+        self.job_call(self.job_policy(id), send).await
     }
 
     /// Reports a failed attempt of a job.
@@ -149,15 +158,17 @@ impl Client {
         id: &RequestId,
     ) -> Result<v1::FailJobResponse, Error> {
         let send = |via| async move { service(via).fail_job(id.attach(request.clone())).await };
-        self.job_call(self.job_policy(Effect::Change), send).await
+        self.job_call(self.job_policy(id), send).await
     }
 
-    fn job_policy(&self, effect: Effect) -> RequestPolicy {
-        RequestPolicy {
-            effect,
-            require_leader: true,
-            limit: Some(self.shared.core.options.request_timeout),
+    /// Limits the first attempt like that of a read, so that a retry at another endpoint arrives while `id` is remembered.
+    fn job_policy(&self, id: &RequestId) -> RequestPolicy {
+        let core = &self.shared.core;
+        let mut policy = self.policy(Rpc::Put);
+        if !id.is_used.swap(true, Ordering::Relaxed) && core.endpoints.count() > 1 {
+            policy.limit = policy.limit.min(Some(core.options.attempt_timeout));
         }
+        policy
     }
 
     async fn job_call<T, F>(

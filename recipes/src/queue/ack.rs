@@ -18,6 +18,8 @@ use crate::task::run_detached;
 
 /// A server's default `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves.
 const TXN_OPS_MAX: usize = 128;
+/// Baton also limits the conditions and operations of all nesting levels together.
+const TOTAL_OPS_MAX: usize = 8 * TXN_OPS_MAX;
 /// Maximum operations that remove one job.
 const JOB_OPS_MAX: usize = 8;
 
@@ -26,12 +28,12 @@ type Ack<J> = (J, Vec<RequestOp>);
 
 /// The result of acknowledging a batch of jobs.
 #[derive(Default)]
-struct Acked {
+pub(super) struct Acked {
     revision: i64,
     /// The jobs that were skipped because their claims were gone.
-    lost: Vec<JobId>,
+    pub lost: Vec<JobId>,
     /// The jobs that were claimed afterwards.
-    next: Vec<Job>,
+    pub next: Vec<Job>,
 }
 
 impl Job {
@@ -174,7 +176,7 @@ impl Queue {
     }
 
     /// Acknowledges, in one transaction, the jobs that are still claimed. Then claims up to `claim` jobs. Not cancel safe.
-    async fn ack_batch<J: Borrow<Job>>(
+    pub(super) async fn ack_batch<J: Borrow<Job>>(
         &self,
         batch: &[Ack<J>],
         claim: usize,
@@ -287,13 +289,15 @@ fn job_result(op: &RequestOp) -> Option<v1::JobResult> {
 
 /// Returns how many of the first jobs go in one request, given whether each has a group, and its results.
 fn batch_len<'a>(jobs: impl Iterator<Item = (bool, &'a [RequestOp])>) -> usize {
-    // The lane adds a condition.
-    let (mut conditions, mut nested_ops, mut bytes) = (1, 0, 0);
+    // The lane adds one condition, and five operations in total.
+    let (mut conditions, mut nested_ops, mut total, mut bytes) = (1, 0, 6, 0);
     let fitting = jobs.take(BATCH_MAX).take_while(|(has_group, results)| {
         conditions += 1 + usize::from(*has_group);
         nested_ops = nested_ops.max(JOB_OPS_MAX + results.len());
+        // Each job also has up to two conditions, its nested transaction, and a read in the failure branch.
+        total += 4 + JOB_OPS_MAX + results.len();
         bytes += results.iter().map(size).sum::<usize>();
-        conditions + nested_ops <= TXN_OPS_MAX && bytes <= BYTES_MAX
+        conditions + nested_ops <= TXN_OPS_MAX && total <= TOTAL_OPS_MAX && bytes <= BYTES_MAX
     });
     fitting.count().max(1)
 }
@@ -325,8 +329,9 @@ mod tests {
     #[test]
     fn a_batch_is_limited_by_count_operations_and_size() {
         assert_eq!(len_of(false, &[]), BATCH_MAX);
-        let many = request_ops(vec![Put::new("key", ""); 100]);
-        assert_eq!((len_of(false, &many), len_of(true, &many)), (19, 9));
+        let many = request_ops(vec![Put::new("key", ""); 115]);
+        assert_eq!((len_of(false, &many), len_of(true, &many)), (4, 2));
+        assert_eq!(len_of(false, &many[..10]), 46);
         let large = request_ops([Put::new(vec![b'k'; BYTES_MAX / 2], "")]);
         assert_eq!(len_of(false, &large), 1);
     }

@@ -214,7 +214,6 @@ impl Queue {
         let claimant = Claimant {
             lease: inner.session.id().lease(),
             label: &Bytes::copy_from_slice(inner.session.label().as_bytes()),
-            counts_attempts: true,
         };
         let claims = candidates.iter().map(|job| Txn {
             request: job.claim(&inner.keys, claimant),

@@ -5,6 +5,7 @@
 //! (`claim`), and deduplicates retries with lanes.
 
 mod ack;
+mod ack_coalescing;
 mod claim;
 mod dead_letter;
 mod finish;
@@ -12,6 +13,7 @@ mod handle;
 mod id;
 mod inspect;
 mod job;
+mod manage;
 mod monitor;
 mod pop;
 mod push;
@@ -26,6 +28,7 @@ pub use handle::Queue;
 pub use id::JobId;
 pub use inspect::{ClaimInfo, QueueCounts, QueueInfo, Waiting};
 pub use job::Job;
+pub use manage::{BulkChange, JobInfo, JobPage, JobQuery, JobState, QueuePolicy, QueueStatus};
 pub use push::{NewJob, Pushed};
 pub use view::QueueView;
 pub use worker::{ActiveJob, Settled, Stop, Verdict, Worker};

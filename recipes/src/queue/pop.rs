@@ -1,8 +1,10 @@
 //! Claiming jobs: the public calls, the choice between the two paths, and waiting on the server path.
 
 use std::future::pending;
+use std::time::Duration;
 
-use baton_client::v1;
+use baton_client::{Get, v1};
+use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use tokio::sync::oneshot;
 
@@ -39,7 +41,12 @@ impl Queue {
             let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
             let queue = self.clone();
             let waiting = async move { queue.wait_on_server(limit, cancelled).await };
-            if let Some(jobs) = run_detached(waiting).await? {
+            let jobs = tokio::select! {
+                biased;
+                jobs = run_detached(waiting) => jobs?,
+                error = self.foreign_key_while_idle() => return Err(error),
+            };
+            if let Some(jobs) = jobs {
                 return Ok(jobs);
             }
         }
@@ -70,6 +77,18 @@ impl Queue {
             }
         }
         Box::pin(self.try_pop_portable(limit)).await
+    }
+
+    /// Resolves if the queue has no job for a while, but has a key that was probably meant as one. The server skips such keys.
+    async fn foreign_key_while_idle(&self) -> Error {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let (inner, request) = (&self.inner, self.inner.keys.first(Dir::Job, 1));
+        let first = Box::pin(inner.session.client().get(Get { request }.keys_only())).await;
+        let first = first.ok().and_then(|mut found| found.kvs.pop());
+        match first.map(|entry| inner.job_id(&entry.key)) {
+            Some(Err(error)) => error,
+            _ => pending().await,
+        }
     }
 
     /// Waits for jobs until the caller cancels. A session has one position in the wait queue, so its callers take turns.

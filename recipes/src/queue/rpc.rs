@@ -127,7 +127,8 @@ impl Inner {
             () = cancelled => Ok(v1::NextJobsResponse::default()),
         };
         let is_final = match &result {
-            Ok(response) => !response.jobs.is_empty() || request.most == Some(0),
+            // A late attempt would claim again once the jobs of this response are gone.
+            Ok(_) => request.most == Some(0),
             // Claims end with the session.
             Err(error) => matches!(error, Error::Lost(_)) && request.acknowledge.is_empty(),
         };
@@ -135,10 +136,13 @@ impl Inner {
             return unless_unimplemented(result);
         }
         let done = Box::pin(self.abandon(request, &call.id)).await?;
-        match done.jobs.is_empty() && done.revision == 0 {
-            true => unless_unimplemented(result),
-            false => Ok(Some(done)),
+        if !done.jobs.is_empty() || done.revision != 0 {
+            return Ok(Some(done));
         }
+        unless_unimplemented(result.map(|response| v1::NextJobsResponse {
+            jobs: Vec::new(),
+            ..response
+        }))
     }
 
     /// Returns what a call has done, and keeps its attempts from doing more. If that takes too long, the session is no longer

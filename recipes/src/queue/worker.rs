@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::ack::request_ops;
+use super::ack_coalescing::AckCoalescer;
 use super::finish::{Failed, Retry};
 use super::handle::Queue;
 use super::job::Job;
@@ -43,6 +44,7 @@ pub struct Worker {
     grace: Duration,
     stop_timeout: Duration,
     observer: Option<Observer>,
+    acks: Arc<AckCoalescer>,
 }
 
 /// The job that a [`Worker`] passes to its handler. It dereferences to the [`Job`], whose outcome the worker reports.
@@ -162,6 +164,7 @@ impl Queue {
             grace: Duration::from_secs(25),
             stop_timeout: Duration::from_secs(2),
             observer: None,
+            acks: Arc::default(),
         }
     }
 }
@@ -278,7 +281,7 @@ impl Worker {
             }
             let verdict = self.handle(handler, &job).await;
             let settled;
-            (settled, next) = settle(&job, verdict).await;
+            (settled, next) = self.settle(&job, verdict).await;
             if let Settled::Error(error) = &settled {
                 tracing::warn!(queue = self.queue.name(), job = %job.id(), "cannot report the job's outcome: {error}");
             }
@@ -311,52 +314,65 @@ impl Worker {
             () = overdue => Verdict::Release,
         }
     }
-}
 
-/// Reports the verdict. Returns the next job too, if the same commit has claimed one.
-async fn settle(job: &ActiveJob, verdict: Verdict) -> (Settled, Option<Job>) {
-    if let Some(reason) = job.loss() {
-        return (Settled::Lost(reason), None);
+    /// Reports the verdict. Returns the next job too, if the same commit has claimed one.
+    async fn settle(&self, job: &ActiveJob, verdict: Verdict) -> (Settled, Option<Job>) {
+        if let Some(reason) = job.loss() {
+            return (Settled::Lost(reason), None);
+        }
+        let mut next = None;
+        let settled = match verdict {
+            Verdict::Ack => self.ack(job, Vec::new(), &mut next).await,
+            Verdict::AckWith(results) => self.ack(job, request_ops(results), &mut next).await,
+            Verdict::Fail(reason) => fail(job, &reason, Retry::ByPolicy).await,
+            Verdict::RetryIn(delay, reason) => fail(job, &reason, Retry::After(delay)).await,
+            Verdict::Bury(reason) => fail(job, &reason, Retry::Never).await,
+            Verdict::Release => job.report_release().await.map(|()| Settled::Released),
+        };
+        let settled = settled.unwrap_or_else(|error| match error {
+            Error::Lost(reason) => Settled::Lost(reason),
+            Error::Stale { .. } => Settled::Lost(job.loss().unwrap_or(LossReason::Removed)),
+            error => Settled::Error(error),
+        });
+        (settled, next)
     }
-    let mut next = None;
-    let settled = match verdict {
-        Verdict::Ack => ack(job, Vec::new(), &mut next).await,
-        Verdict::AckWith(results) => ack(job, request_ops(results), &mut next).await,
-        Verdict::Fail(reason) => fail(job, &reason, Retry::ByPolicy).await,
-        Verdict::RetryIn(delay, reason) => fail(job, &reason, Retry::After(delay)).await,
-        Verdict::Bury(reason) => fail(job, &reason, Retry::Never).await,
-        Verdict::Release => job.report_release().await.map(|()| Settled::Released),
-    };
-    let settled = settled.unwrap_or_else(|error| match error {
-        Error::Lost(reason) => Settled::Lost(reason),
-        Error::Stale { .. } => Settled::Lost(job.loss().unwrap_or(LossReason::Removed)),
-        error => Settled::Error(error),
-    });
-    (settled, next)
-}
 
-async fn ack(
-    job: &ActiveJob,
-    results: Vec<RequestOp>,
-    next: &mut Option<Job>,
-) -> Result<Settled, Error> {
-    let is_refused =
-        |error: &Error| matches!(error, Error::Client(_)) && error.outcome() == Outcome::NotDone;
-    let mut claim = usize::from(job.phase() == Phase::Running);
-    loop {
-        match job.report_success(results.clone(), claim).await {
-            Ok((_, claimed)) => {
-                *next = claimed;
-                return Ok(Settled::Acked);
+    async fn ack(
+        &self,
+        job: &ActiveJob,
+        results: Vec<RequestOp>,
+        next: &mut Option<Job>,
+    ) -> Result<Settled, Error> {
+        let is_refused = |error: &Error| {
+            matches!(error, Error::Client(_)) && error.outcome() == Outcome::NotDone
+        };
+        let mut claim = usize::from(job.phase() == Phase::Running);
+        loop {
+            let acked = match claim > 0 && results.is_empty() {
+                true => {
+                    self.acks
+                        .ack_and_try_pop(&self.queue, job.job.clone())
+                        .await
+                }
+                false => job
+                    .report_success(results.clone(), claim)
+                    .await
+                    .map(|(_, next)| next),
+            };
+            match acked {
+                Ok(claimed) => {
+                    *next = claimed;
+                    return Ok(Settled::Acked);
+                }
+                // The refusal may concern the claim, or another job of the batch.
+                Err(error) if is_refused(&error) && claim > 0 => claim = 0,
+                // A released job would be delivered and refused again at once, forever.
+                Err(error) if is_refused(&error) => {
+                    let reason = format!("the acknowledgement was refused: {error}");
+                    return fail(job, &reason, Retry::ByPolicy).await;
+                }
+                Err(error) => return Err(error),
             }
-            // The claim may be the part that was refused.
-            Err(error) if is_refused(&error) && claim > 0 => claim = 0,
-            // A released job would be delivered and refused again at once, forever.
-            Err(error) if is_refused(&error) => {
-                let reason = format!("the acknowledgement was refused: {error}");
-                return fail(job, &reason, Retry::ByPolicy).await;
-            }
-            Err(error) => return Err(error),
         }
     }
 }

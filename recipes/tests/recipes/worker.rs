@@ -87,6 +87,26 @@ on_both! {
         server.wait_for_count(ROOT, 0).await;
     }
 
+    async fn a_lost_job_does_not_affect_those_that_are_acknowledged_with_it(server: Server) {
+        let queue = with_jobs(&server, &["job"; 8]).await;
+        let (mut worker, mut started) = remote_controlled(queue.worker().concurrency(8).stop_timeout(HOUR));
+        let mut running = Vec::new();
+        while running.len() < 8 {
+            running.push(started.recv().await.unwrap());
+        }
+        let cancelled = format!("{JOBS}{}", running[3].0.id());
+        server.client.delete(&cancelled[..]).await.unwrap();
+        server.client.delete(&running[3].0.fence().key[..]).await.unwrap();
+        for (_, finish) in running {
+            finish.send(Ok(Verdict::Ack)).unwrap();
+        }
+        let mut acked = 0;
+        for _ in 0..8 {
+            acked += usize::from(matches!(worker.next().await, Settled::Acked));
+        }
+        assert_eq!((acked, server.count(JOBS).await), (7, 0));
+    }
+
     async fn an_error_or_a_panic_fails_the_job_and_the_worker_continues(server: Server) {
         let queue = with_jobs(&server, &["error", "panic", "good"]).await.attempts(1);
         let mut worker = Running::start(queue.worker(), |job| async move {
