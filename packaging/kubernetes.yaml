@@ -89,7 +89,6 @@ spec:
             - --initial-cluster-token=baton-$(NAMESPACE)
             - --initial-cluster=baton-0=http://baton-0.baton-members.$(NAMESPACE):2380,baton-1=http://baton-1.baton-members.$(NAMESPACE):2380,baton-2=http://baton-2.baton-members.$(NAMESPACE):2380
             - --auto-compaction-retention=24h
-            - --memory-limit-bytes=1073741824
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
@@ -109,8 +108,9 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            # No hard limit: a member that catches up from a snapshot briefly holds the whole store in memory.
+            # The member sizes its history and buffers by the memory limit. 1Gi holds about a million keys; the minimum is 256Mi.
             requests: { cpu: 250m, memory: 1Gi }
+            limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
