@@ -115,6 +115,8 @@ pub struct ApplyLoop {
 const SLOW: Duration = Duration::from_millis(100);
 /// A batch that visits at least this many keys (a few milliseconds of work) is never applied on the core thread.
 const HEAVY_BATCH_KEYS: usize = 4096;
+/// Copying and hashing this many bytes of a command counts as visiting one key.
+const BYTES_PER_KEY: usize = 128;
 /// Minimum batch size that justifies waking the apply thread.
 const LARGE_BATCH_ENTRIES: usize = 64;
 /// Retry interval of readers while a Raft snapshot replaces the state.
@@ -265,7 +267,10 @@ impl ApplyLoop {
     fn keys_visited(&self, entries: &[Entry]) -> usize {
         let state = self.state.read();
         let visited = entries.iter().map(|entry| match &entry.payload {
-            Payload::Command(command) => state.keys_visited(command, HEAVY_BATCH_KEYS),
+            Payload::Command(command) => {
+                state.keys_visited(command, HEAVY_BATCH_KEYS)
+                    + command.encoded_len() / BYTES_PER_KEY
+            }
             Payload::Blank | Payload::Membership(_) => 0,
         });
         visited.sum()
