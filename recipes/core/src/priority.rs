@@ -157,6 +157,7 @@ fn is_lock_key(put: &PutRequest, scope: Scope<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use baton_proto::log::{QueueClaim, QueueFinish, QueuePush, QueueWrite};
     use baton_proto::mvccpb::KeyValue;
     use bytes::Bytes;
 
@@ -207,6 +208,36 @@ mod tests {
     }
 
     #[test]
+    fn a_step_is_a_release_unless_it_adds_work() {
+        let of_step = |pushed, finished, most, result: Bytes| {
+            let results = vec![QueueWrite {
+                key: "r".into(),
+                value: result,
+            }];
+            Priority::of_step(&QueueStep {
+                push: vec![QueuePush::default(); pushed],
+                finish: vec![
+                    QueueFinish {
+                        results,
+                        ..QueueFinish::default()
+                    };
+                    finished
+                ],
+                claims: vec![QueueClaim {
+                    most,
+                    ..QueueClaim::default()
+                }],
+                ..QueueStep::default()
+            })
+        };
+        assert_eq!(of_step(0, 2, 2, Bytes::new()), Release);
+        assert_eq!(of_step(0, 2, 3, Bytes::new()), Acquire);
+        assert_eq!(of_step(0, 0, 1, Bytes::new()), Acquire);
+        assert_eq!(of_step(0, 1, 0, large()), Bulk);
+        assert_eq!(of_step(1, 0, 0, Bytes::new()), Bulk);
+    }
+
+    #[test]
     fn a_range_deletion_is_bulk_work() {
         let range = |key: &'static str, range_end: &'static str| {
             Priority::of_delete(&DeleteRangeRequest {
@@ -242,7 +273,6 @@ mod tests {
         let worker = Claimant {
             lease: 7,
             label: &Bytes::new(),
-            counts_attempts: true,
         };
         assert_eq!(Priority::of_txn(&candidate.claim(&keys, worker)), Acquire);
 

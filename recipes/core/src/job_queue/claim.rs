@@ -39,8 +39,6 @@ pub struct Claimant<'a> {
     pub lease: i64,
     /// The worker's label.
     pub label: &'a Bytes,
-    /// Whether the worker limits attempts, and therefore records this one in [`Dir::Attempt`].
-    pub counts_attempts: bool,
 }
 
 impl Candidate {
@@ -57,7 +55,7 @@ impl Candidate {
         assert_ne!(worker.lease, 0, "a claim without a lease never expires");
         let claim = keys.key(Dir::Claim, &self.id);
         let attempt = keys.key(Dir::Attempt, &self.id);
-        let attempt = match worker.counts_attempts && self.is_available() {
+        let attempt = match self.is_available() {
             true => op(Request::RequestPut(PutRequest {
                 key: attempt,
                 value: worker.label.clone(),
@@ -155,18 +153,6 @@ pub struct Claimed {
 }
 
 impl Claimed {
-    /// Returns the metadata to dead-letter the job with, if it had used up `max_attempts` before this claim.
-    pub fn exhausted(&self, max_attempts: Option<u32>, now: u64) -> Option<JobMetadata> {
-        let policy = Policy {
-            attempts: max_attempts,
-            ..Policy::default()
-        };
-        match self.overdue(&policy, now, 0)? {
-            Disposition::Dead(metadata) => Some(metadata),
-            _ => None,
-        }
-    }
-
     /// Returns what to do with the job instead of delivering it, if anything. See [`HeldJob::overdue`].
     pub fn overdue(&self, policy: &Policy, now: u64, random: u64) -> Option<Disposition> {
         self.job

@@ -48,14 +48,6 @@ pub fn enqueued_ms(id: &str) -> Option<u64> {
     number(RANDOM_DIGITS).map(|_| time)
 }
 
-/// Returns the id of a new job. `index` is its position in a batch, which orders jobs that share a create revision.
-pub fn new(priority: u16, random: u64, index: Option<usize>) -> String {
-    match index {
-        Some(index) => format!("{priority:05}/{random:016x}-{index:02}"),
-        None => format!("{priority:05}/{random:016x}"),
-    }
-}
-
 /// Returns the prefix of all ids with this priority.
 pub fn prefix(priority: u16) -> String {
     format!("{priority:05}/")

@@ -33,8 +33,8 @@ pub enum Dir {
     Dedup,
     /// `claim/<id>`: a worker's claim, attached to its lease. The value is the worker's label.
     Claim,
-    /// `attempt/<id>`: written with a claim if attempts are limited, and deleted when the worker reports an outcome. Its version
-    /// therefore counts consecutive attempts without an outcome.
+    /// `attempt/<id>`: written with each claim, and deleted when the worker reports an outcome. Its version therefore counts
+    /// consecutive attempts without an outcome. Workers of earlier releases write it only if they limit attempts.
     Attempt,
     /// `line/<lease>`: the wait queue of idle workers.
     Line,

@@ -41,7 +41,6 @@ fn writes(ops: &[RequestOp]) -> Vec<String> {
 #[test]
 fn push_writes_the_released_format() {
     let push = |job: NewJob| writes(&[job.push(&keys(), ID, false)]).join(" ");
-    assert_eq!(id::new(7, 255, Some(3)), "00007/00000000000000ff-03");
     assert_eq!(push(job(7, 0, "", "")), "job/00007/x-1=hi");
     assert_eq!(
         push(job(7, 5, "", "k")),
@@ -128,4 +127,68 @@ fn a_batch_ends_where_deduplication_or_group_order_would_break() {
     assert_eq!(last(&[job(7, 0, "a", ""), job(6, 0, "a", "")]), None);
     assert_eq!(last(&[job(7, 0, "", "k"), job(7, 0, "", "k")]), None);
     assert_eq!(last(&vec![job(7, 0, "", ""); BATCH_MAX + 1]), None);
+}
+
+#[test]
+fn only_timed_ids_have_an_enqueue_time() {
+    let id = id::timed(7, 0x19b_5a3c_0e21, 255, Some(3));
+    assert_eq!(id, "00007/19b5a3c0e21-0000000000ff-00003");
+    assert_eq!(id::enqueued_ms(&id), Some(0x19b_5a3c_0e21));
+    for older in [
+        "00007/00000000000000ff",
+        "00007/00000000000000ff-03",
+        "00007/19b5a3c0e21-3",
+        ID,
+    ] {
+        assert_eq!(id::enqueued_ms(older), None, "{older}");
+    }
+}
+
+#[test]
+fn a_policy_is_stored_as_json_and_an_invalid_one_counts_as_empty() {
+    let policy = Policy {
+        attempts: Some(3),
+        capacity: Some(9),
+        ..Policy::default()
+    };
+    assert_eq!(policy.encode(), r#"{"attempts":3,"capacity":9}"#);
+    assert_eq!(
+        Policy::decode(br#"{"attempts":3,"capacity":9,"colour":1}"#),
+        policy
+    );
+    for invalid in ["", "{", r#"{"attempts":0}"#, r#"{"attempts":"3"}"#] {
+        assert_eq!(Policy::decode(invalid.as_bytes()), Policy::default());
+    }
+}
+
+#[test]
+fn an_update_keeps_unmentioned_fields_and_validates_the_result() {
+    let stored = Policy::decode(br#"{"attempts":3,"capacity":9,"backoff_max_ms":50}"#);
+    let change = |json: &str| serde_json::from_str::<Policy>(json).unwrap();
+    let updated = stored.updated(change(r#"{"attempts":4}"#), &["capacity".into()], false);
+    assert_eq!(updated, Ok(change(r#"{"attempts":4,"backoff_max_ms":50}"#)));
+    let slower = change(r#"{"backoff_ms":60}"#);
+    assert_eq!(
+        stored.updated(slower, &[], false),
+        Err(InvalidPolicy::BackoffAboveMax(60, 50))
+    );
+    assert_eq!(stored.updated(slower, &[], true), Ok(slower));
+    let unknown = stored.updated(slower, &["tries".into()], false);
+    assert_eq!(unknown, Err(InvalidPolicy::UnknownField("tries".into())));
+}
+
+#[test]
+fn jitter_spans_its_percentage_in_both_directions() {
+    for (percent, range) in [(0, (4096, 4096)), (25, (3072, 5116)), (100, (0, 8188))] {
+        let policy = Policy {
+            backoff_ms: Some(1024),
+            jitter_percent: Some(percent),
+            ..Policy::default()
+        };
+        let delays: Vec<_> = (0..2048).map(|random| policy.retry_ms(3, random)).collect();
+        assert_eq!(
+            (*delays.iter().min().unwrap(), *delays.iter().max().unwrap()),
+            range
+        );
+    }
 }

@@ -237,3 +237,84 @@ impl Cursors {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use baton_proto::etcdserverpb::RequestOp;
+    use baton_proto::log::Command;
+    use baton_proto::log::command::Op;
+    use baton_recipes_core::txn;
+    use bytes::Bytes;
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+    use crate::State;
+
+    /// Lists the entries of unclaimed jobs by sorting all of them.
+    fn sorted(state: &State, keys: &Keys) -> Vec<Bytes> {
+        let mut jobs = Vec::new();
+        for dir in Candidate::DIRS {
+            for entry in state.index.live(&range(keys, dir)) {
+                if let Some(id) = keys.id(dir, entry.key())
+                    && !state.exists(&keys.key(Dir::Claim, id))
+                {
+                    let created = entry.newest().create_revision;
+                    jobs.push((&id[..5], created, id, Bytes::copy_from_slice(entry.key())));
+                }
+            }
+        }
+        jobs.sort();
+        jobs.into_iter().map(|(.., key)| key).collect()
+    }
+
+    /// Writes or deletes any entry or claim, including malformed ones, as a client with raw transactions can.
+    fn any_write(keys: &Keys, rng: &mut StdRng) -> RequestOp {
+        let priority = ["00001", "00002", "00030", "7", "00002/x"][rng.random_range(0..5)];
+        let dir = [Dir::Job, Dir::Item, Dir::Claim][rng.random_range(0..3)];
+        let key = keys.key(dir, &format!("{priority}/{}", rng.random_range(0..12)));
+        match rng.random_bool(0.5) {
+            true => txn::put(&key, Bytes::new(), 0),
+            false => txn::delete(&key),
+        }
+    }
+
+    #[test]
+    fn lookups_with_a_cursor_match_a_sorted_scan() {
+        let keys = Keys::new("q").unwrap();
+        let mut rounds_with_cursor = 0;
+        for seed in 0..40 {
+            let (mut rng, mut state) = (StdRng::seed_from_u64(seed), State::new());
+            for round in 0..200 {
+                let writes = (0..rng.random_range(0..8)).map(|_| any_write(&keys, &mut rng));
+                let mut ops: Vec<_> = writes.collect();
+                if rng.random_bool(0.3) {
+                    state.queue_cursors.advance(&state.index, &keys);
+                    let first = state.available_jobs(&keys).take(rng.random_range(0..9));
+                    ops.extend(
+                        first.map(|job| txn::put(&keys.key(Dir::Claim, &job.id), Bytes::new(), 0)),
+                    );
+                }
+                let command = Command {
+                    op: Some(Op::Txn(txn::when(Vec::new(), ops))),
+                    ..Command::default()
+                };
+                state.apply(1, &command, None).outcome.unwrap();
+                let found: Vec<_> = state.available_jobs(&keys).map(|job| job.key).collect();
+                assert_eq!(found, sorted(&state, &keys), "seed {seed}, round {round}");
+                rounds_with_cursor += state.queue_cursors.0.len();
+            }
+            let claims = txn::delete_prefix(&keys.key(Dir::Claim, ""));
+            let command = Command {
+                op: Some(Op::DeleteRange(claims)),
+                ..Command::default()
+            };
+            state.apply(1, &command, None).outcome.unwrap();
+            assert!(
+                state.queue_cursors.0.is_empty(),
+                "a cursor outlives the claims"
+            );
+        }
+        assert!(rounds_with_cursor > 4000, "{rounds_with_cursor}");
+    }
+}

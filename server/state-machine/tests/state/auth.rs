@@ -37,7 +37,7 @@ fn revoke_role(name: &str, role: &str) -> pb::AuthUserRevokeRoleRequest {
     }
 }
 
-fn allow(role: &str, what: Type, key: &str, end: &str) -> pb::AuthRoleGrantPermissionRequest {
+pub fn allow(role: &str, what: Type, key: &str, end: &str) -> pb::AuthRoleGrantPermissionRequest {
     pb::AuthRoleGrantPermissionRequest {
         name: role.into(),
         perm: Some(Permission {
@@ -48,7 +48,7 @@ fn allow(role: &str, what: Type, key: &str, end: &str) -> pb::AuthRoleGrantPermi
     }
 }
 
-fn caller(user: &str) -> Option<Caller> {
+pub fn caller(user: &str) -> Option<Caller> {
     Some(Caller {
         user: user.into(),
         ..Caller::default()
@@ -56,7 +56,7 @@ fn caller(user: &str) -> Option<Caller> {
 }
 
 /// Authentication is enabled. `root` may do everything, `ann` may read and write [`a`, `b`) and read `c`, and `bob` may write `b`.
-fn with_auth_enabled() -> World {
+pub fn with_auth_enabled() -> World {
     let mut world = World::new();
     for name in ["root", "ann", "bob"] {
         allowed(&mut world, user_add(name));

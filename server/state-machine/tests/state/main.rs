@@ -10,6 +10,7 @@ mod holds;
 mod leases;
 mod loading;
 mod members;
+mod queue;
 mod quotas;
 mod ranges;
 mod reference;

@@ -52,7 +52,7 @@ fn apply(world: &mut World, request: impl Into<Request>) {
 }
 
 /// Returns the mean duration of an operation in microseconds.
-fn mean(repetitions: u32, one: impl FnMut(u32)) -> f64 {
+pub fn mean(repetitions: u32, one: impl FnMut(u32)) -> f64 {
     #[allow(clippy::disallowed_methods, reason = "benchmark")]
     let started = Instant::now();
     (0..repetitions).for_each(one);

@@ -274,6 +274,7 @@ request! {
     GrantLease => GrantLease,
     KeepHistory => KeepHistory,
     EndLeases => EndLeases,
+    baton_proto::log::QueueStep => QueueStep,
     SetQuota => SetQuota,
     RemoveQuota => RemoveQuota,
 }

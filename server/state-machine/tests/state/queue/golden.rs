@@ -1,0 +1,90 @@
+//! Pins what steps write at feature level 12. Members of different releases must apply an entry identically, so if a test here
+//! fails, do not update it: keep the behavior for existing entries and introduce a new feature level.
+
+use baton_state_machine::EventKind;
+
+use super::model::History;
+use super::*;
+
+#[test]
+fn the_life_of_a_job_writes_these_keys() {
+    let mut world = world();
+    let mut log = Vec::new();
+    let mut run = |step: QueueStep| {
+        let applied = world.apply(step);
+        for event in applied.events.iter().flat_map(|revision| &revision.events) {
+            let [key, value] =
+                [&event.kv.key, &event.kv.value].map(|it| String::from_utf8_lossy(it));
+            let key = key
+                .replace(keys().root(), "")
+                .replace("18bcfe56800-000000000001", "*");
+            log.push(match event.kind {
+                EventKind::Put => format!("{} {key}={value}", event.kv.mod_revision),
+                EventKind::Delete => format!("{} -{key}", event.kv.mod_revision),
+            });
+        }
+        match applied.outcome {
+            Ok(Response::QueueStep(outcome)) => outcome.jobs,
+            other => panic!("{other:?}"),
+        }
+    };
+    run(push([job("hi")]));
+    let mut fail = finish(&run(claim(1)), Action::Fail);
+    (fail.finish[0].reason, fail.finish[0].retry_ms) = ("no".into(), Some(5));
+    run(fail);
+    let again = run(QueueStep {
+        now: NOW + 5,
+        ..claim(1)
+    });
+    run(finish(&again, Action::Acknowledge));
+    let expected = [
+        "2 job/01000/*=hi",
+        "3 claim/01000/*=w",
+        "3 attempt/01000/*=w",
+        "4 -claim/01000/*",
+        "4 -attempt/01000/*",
+        "4 -job/01000/*",
+        "4 body/01000/*=hi",
+        r#"4 later/01700000000005-01000-*={"failures":1,"error":"no"}"#,
+        "5 -later/01700000000005-01000-*",
+        r#"5 item/01000/*={"failures":1,"error":"no"}"#,
+        "6 claim/01000/*=w",
+        "6 attempt/01000/*=w",
+        "7 -claim/01000/*",
+        "7 -attempt/01000/*",
+        "7 -item/01000/*",
+        "7 -body/01000/*",
+    ];
+    assert_eq!(log, expected);
+}
+
+#[test]
+fn a_long_history_has_this_checksum() {
+    // A generator of our own, because the sequences of `rand` change between its releases.
+    let mut state = 1_u64;
+    let mut history = History::new(|limit| {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        (state >> 16) % limit
+    });
+    let (mut world, mut checksum) = (World::new(), 0);
+    for round in 0..1500 {
+        let mut command = crate::world::command(history.next());
+        command.caller = Some(identified(&round.to_string()));
+        let applied = world.state.apply(0, &command, Some(&world.rows));
+        for row in &applied.rows {
+            checksum = crc32c::crc32c_append(checksum, &row.key);
+            checksum = crc32c::crc32c_append(checksum, row.value.as_deref().unwrap_or_default());
+        }
+        applied
+            .outcome
+            .iter()
+            .for_each(|response| history.observe(response));
+    }
+    assert!(
+        world.count(Dir::Dead) > 0,
+        "the history covers dead-lettering"
+    );
+    assert_eq!(checksum, 3_481_862_543);
+}

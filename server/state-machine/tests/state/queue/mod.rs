@@ -1,0 +1,142 @@
+//! Tests of queue steps, and their fixture.
+
+mod admission;
+mod claims;
+mod cost;
+mod golden;
+mod handoff;
+mod manage;
+mod model;
+mod pushes;
+
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{Call, Caller, QueueClaim, QueueFinish, QueuePush, QueueStep};
+use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::{Dir, Keys, Policy};
+use baton_state_machine::{KeyRange, QueueStepOutcome, Response};
+
+use crate::world::{World, bytes, grant, put};
+
+const NOW: u64 = 1_700_000_000_000;
+const LEASE: i64 = 7;
+
+fn keys() -> Keys {
+    Keys::new("q").unwrap()
+}
+
+fn world() -> World {
+    let mut world = World::new();
+    world.apply(grant(LEASE, 60));
+    world
+}
+
+fn job(payload: &str) -> QueuePush {
+    QueuePush {
+        payload: bytes(payload),
+        priority: 1000,
+        ..QueuePush::default()
+    }
+}
+
+fn step() -> QueueStep {
+    QueueStep {
+        queue: "q".into(),
+        now: NOW,
+        seed: 1,
+        ..QueueStep::default()
+    }
+}
+
+fn push(jobs: impl IntoIterator<Item = QueuePush>) -> QueueStep {
+    QueueStep {
+        push: jobs.into_iter().collect(),
+        ..step()
+    }
+}
+
+fn worker(lease: i64, most: u32) -> QueueClaim {
+    QueueClaim {
+        lease,
+        label: bytes("w"),
+        most,
+        ..QueueClaim::default()
+    }
+}
+
+fn claim(most: u32) -> QueueStep {
+    QueueStep {
+        claims: vec![worker(LEASE, most)],
+        ..step()
+    }
+}
+
+fn end(job: &pb::Job, action: Action) -> QueueFinish {
+    QueueFinish {
+        id: job.id.clone(),
+        fencing_token: job.fencing_token,
+        action: action.into(),
+        ..QueueFinish::default()
+    }
+}
+
+fn finish(jobs: &[pb::Job], action: Action) -> QueueStep {
+    QueueStep {
+        finish: jobs.iter().map(|job| end(job, action)).collect(),
+        ..step()
+    }
+}
+
+/// Returns the caller of a call with a request ID.
+fn identified(id: &str) -> Caller {
+    Caller {
+        retry_id: bytes(id),
+        call: Some(Call::default()),
+        ..Caller::default()
+    }
+}
+
+/// Returns the payloads of jobs, separated by spaces.
+fn texts(jobs: &[pb::Job]) -> String {
+    let texts = jobs.iter().map(|job| match &job.content {
+        Some(pb::job::Content::Text(text)) => text.as_str(),
+        other => panic!("{other:?} is not text"),
+    });
+    texts.collect::<Vec<_>>().join(" ")
+}
+
+impl World {
+    /// Applies a step with a seed of its own.
+    fn step(&mut self, mut step: QueueStep) -> QueueStepOutcome {
+        step.seed = self.state.revision().cast_unsigned();
+        match self.apply(step).outcome {
+            Ok(Response::QueueStep(outcome)) => *outcome,
+            other => panic!("the step was not applied: {other:?}"),
+        }
+    }
+
+    fn take(&mut self, most: u32) -> Vec<pb::Job> {
+        self.step(claim(most)).jobs
+    }
+
+    fn set_policy(&mut self, policy: Policy) {
+        let value = policy.encode();
+        self.apply(put(
+            &keys().path(Dir::Config, "policy"),
+            str::from_utf8(&value).unwrap(),
+        ));
+    }
+
+    fn count(&self, dir: Dir) -> usize {
+        let all = keys().all(dir);
+        self.state
+            .count_keys(&KeyRange::new(all.key, all.range_end))
+    }
+
+    /// Returns the result that is stored under a caller's request ID.
+    fn stored(&self, caller: &Caller) -> Option<QueueStepOutcome> {
+        match self.state.recall(caller).unwrap()?.response {
+            Some(Response::QueueStep(outcome)) => Some(*outcome),
+            other => panic!("{other:?} is not the response to a step"),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Pushes: atomicity, capacity, deduplication keys and groups.
+
+use baton_recipes_core::job_queue::step::pushed;
+use baton_state_machine::ApplyError;
+
+use super::*;
+
+fn keyed(payload: &str, key: &str) -> QueuePush {
+    QueuePush {
+        key: key.into(),
+        ..job(payload)
+    }
+}
+
+#[test]
+fn a_large_push_is_delivered_in_order_under_the_reported_ids() {
+    let mut world = world();
+    let result = world
+        .step(push((0..300).map(|n| job(&n.to_string()))))
+        .result;
+    let jobs: Vec<_> = (0..5).flat_map(|_| world.take(100)).collect();
+    let expected: Vec<_> = (0..300).map(|n| n.to_string()).collect();
+    assert_eq!(texts(&jobs), expected.join(" "));
+    let ids = pushed(&[1000; 300], &result).into_iter().map(|job| job.id);
+    assert!(ids.eq(jobs.iter().map(|job| job.id.clone())));
+    assert_eq!(jobs[0].enqueued_ms, NOW);
+}
+
+#[test]
+fn a_push_above_the_lower_capacity_pushes_nothing() {
+    for (stored, per_call) in [(Some(3), 0), (None, 3), (Some(3), 9), (Some(9), 3)] {
+        let mut world = world();
+        world.set_policy(Policy {
+            capacity: stored,
+            ..Policy::default()
+        });
+        let mut is_full = |count| {
+            let step = QueueStep {
+                capacity: per_call,
+                ..push(vec![job("j"); count])
+            };
+            world.step(step).result.is_full
+        };
+        assert_eq!([2, 2, 1, 1].map(&mut is_full), [false, true, false, true]);
+        assert_eq!(world.state.queue_len(&keys()), 3);
+    }
+}
+
+#[test]
+fn duplicates_name_the_existing_job_and_need_no_room() {
+    let mut world = world();
+    let first = world.step(push([keyed("a", "x")])).result;
+    let step = QueueStep {
+        capacity: 2,
+        ..push([keyed("b", "x"), keyed("c", "y"), keyed("d", "y")])
+    };
+    let jobs = pushed(&[1000; 3], &world.step(step).result);
+    let existed: Vec<_> = jobs.iter().map(|job| job.existed).collect();
+    assert_eq!(existed, [true, false, true]);
+    assert_eq!(jobs[0].id, pushed(&[1000], &first)[0].id);
+    assert_eq!(jobs[2].id, jobs[1].id);
+    assert_eq!(texts(&world.take(9)), "a c");
+}
+
+#[test]
+fn a_group_keeps_push_order_whatever_its_priorities_and_duplicates() {
+    let mut world = world();
+    world.step(push([keyed("other", "taken")]));
+    world.take(1);
+    let jobs = [
+        ("dup", 1, "taken"),
+        ("a", 9, "k"),
+        ("b", 3, ""),
+        ("c", 5, ""),
+        ("d", 0, ""),
+    ];
+    world.step(push(jobs.map(|(payload, priority, key)| QueuePush {
+        priority,
+        group: "g".into(),
+        ..keyed(payload, key)
+    })));
+    for expected in ["a", "b", "c", "d", ""] {
+        let jobs = world.take(9);
+        assert_eq!(texts(&jobs), expected);
+        world.step(finish(&jobs, Action::Acknowledge));
+    }
+}
+
+#[test]
+fn an_invalid_step_changes_nothing() {
+    let mut world = world();
+    let delayed_in_group = QueuePush {
+        group: "g".into(),
+        due: NOW,
+        ..job("j")
+    };
+    let unranked = QueuePush {
+        priority: 65_536,
+        ..job("j")
+    };
+    for step in [
+        push([job("valid"), delayed_in_group]),
+        push([unranked]),
+        QueueStep {
+            queue: "a/b".into(),
+            ..claim(1)
+        },
+        QueueStep {
+            claims: vec![worker(0, 1)],
+            ..step()
+        },
+        QueueStep {
+            finish: vec![QueueFinish::default()],
+            ..push([job("j")])
+        },
+    ] {
+        assert_eq!(world.rejected(step), ApplyError::Malformed);
+    }
+}
