@@ -311,7 +311,8 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     background.spawn(count_leader_changes(core.clone()));
     background.spawn(pausable(v2::expire(core, v2_watchers)));
 
-    background.spawn(pausable(async move { services.run().await }));
+    let running = services.clone();
+    background.spawn(pausable(async move { running.run().await }));
 
     let handlers = Handlers {
         routes,
@@ -361,6 +362,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     // Keep serving clients until a new leader can take their requests, then let in-flight requests finish.
     member.node.hand_over().await;
     clients.begin_shutdown();
+    services.begin_shutdown();
     member.stop().await;
     clients.stop().await;
     monitors.stop().await;
