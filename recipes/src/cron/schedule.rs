@@ -63,9 +63,13 @@ fn local_zone() -> Result<TimeZone, String> {
     if variable.is_none() && Path::new("/etc/localtime").symlink_metadata().is_err() {
         return Ok(TimeZone::UTC);
     }
-    let zone = TimeZone::try_system()
-        .ok()
-        .filter(|zone| !zone.is_unknown());
+    // The C library also finds zones in the `posix/` directory, which jiff skips.
+    let posix = || {
+        let name = variable.as_ref()?.to_str()?.trim_start_matches(':');
+        tz::db().get(name.strip_prefix("posix/")?).ok()
+    };
+    let zone = TimeZone::try_system().ok().or_else(posix);
+    let zone = zone.filter(|zone| !zone.is_unknown());
     zone.ok_or_else(|| match variable {
         Some(name) => format!(
             "unknown time zone {name:?} in $TZ: expected an IANA name such as \"Europe/Berlin\""

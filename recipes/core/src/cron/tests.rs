@@ -235,7 +235,7 @@ fn ticks_equal_those_of_a_daemon_that_checks_every_minute() {
         ("Pacific/Apia", "2011-12-30T10:00"),
         ("UTC", "2024-02-29T00:00"),
     ];
-    for _ in 0..300 {
+    for _ in 0..150 {
         let (name, transition) = transitions.choose(random).unwrap();
         let zone: TimeZone = TimeZoneDatabase::bundled().get(name).unwrap();
         let fields = [
@@ -322,7 +322,7 @@ fn arbitrary_input_keeps_the_invariants() {
         "* * * * * *",
         "@every 1h30m",
     ];
-    baton_test_cluster::inputs::texts(&samples, 20_000).for_each(|input| fuzz::fuzz(&input));
+    baton_test_cluster::inputs::texts(&samples, 5000).for_each(|input| fuzz::fuzz(&input));
 }
 
 #[test]

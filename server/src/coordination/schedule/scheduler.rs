@@ -175,7 +175,7 @@ impl Scheduler<'_> {
         };
         if let Some(problem) = ahead_of_clock(schedule.last, now) {
             warn("clock", &problem);
-            return Ok(Some(now + RETRY_MAX));
+            return Ok(Some(schedule.last.min(now + RETRY_MAX)));
         }
         if planted(Mutant::TickRepeated) && progress.tick == Some(schedule.last) {
             schedule.last -= 1;
