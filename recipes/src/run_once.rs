@@ -77,9 +77,50 @@ impl RunOnce {
         if let Some(result) = self.result().await? {
             return Ok(result);
         }
-        let lock = Name::from(run_once::lock(&self.name));
-        let turn: Acquire<MutexGuard> = Acquire::new(&self.session, &lock, Kind::Once);
-        let turn = turn.await?;
+        let turn = self.acquire().await?;
+        self.run_locked(turn, work).await
+    }
+
+    /// Like [`run`](Self::run), but returns `None` instead of waiting if another caller is running the task.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run).
+    pub async fn try_run<F, T, E>(&self, work: impl FnOnce(Grant) -> F) -> Result<Option<Bytes>, E>
+    where
+        F: Future<Output = Result<T, E>>,
+        T: AsRef<[u8]>,
+        E: From<Error>,
+    {
+        if let Some(result) = self.result().await? {
+            return Ok(Some(result));
+        }
+        let Some(hold) = self.acquire().hold_if_free().await? else {
+            return Ok(None);
+        };
+        let result = self.run_locked(MutexGuard::from(hold), work).await?;
+        Ok(Some(result))
+    }
+
+    fn lock(&self) -> Name {
+        Name::from(run_once::lock(&self.name))
+    }
+
+    fn acquire(&self) -> Acquire<MutexGuard> {
+        Acquire::new(&self.session, &self.lock(), Kind::Once)
+    }
+
+    /// Runs `work` under the task's lock and stores its result.
+    async fn run_locked<F, T, E>(
+        &self,
+        turn: MutexGuard,
+        work: impl FnOnce(Grant) -> F,
+    ) -> Result<Bytes, E>
+    where
+        F: Future<Output = Result<T, E>>,
+        T: AsRef<[u8]>,
+        E: From<Error>,
+    {
+        let lock = self.lock();
         // Another caller may have completed the task during the wait.
         if let Some(result) = self.result().await? {
             return Ok(result);

@@ -7,7 +7,7 @@ use clap::Subcommand;
 
 use super::timeout::{seconds, within};
 use crate::context::Context;
-use crate::error::{Failure, Result};
+use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output;
 
 /// Block processes at a barrier until it is opened
@@ -35,7 +35,7 @@ pub enum Barrier {
     Wait {
         /// Barrier name, which is also its key
         name: String,
-        /// Give up after this long and exit with code 75
+        /// Give up after this long and exit with code 75; 0 does not wait
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         timeout: Option<Duration>,
     },
@@ -57,6 +57,15 @@ impl Barrier {
             Self::Open { name } => {
                 gate(&name)?.open().await?;
                 output::print(format!("Barrier {name} opened\n"))
+            }
+            Self::Wait { name, timeout } if timeout == Some(Duration::ZERO) => {
+                match gate(&name)?.is_closed().await? {
+                    true => Err(Failure::new(
+                        NOT_OBTAINED,
+                        format!("barrier {name:?} is closed"),
+                    )),
+                    false => Ok(()),
+                }
             }
             Self::Wait { name, timeout } => {
                 let failed = format!("barrier {name:?} was not opened");

@@ -7,7 +7,9 @@ use baton_client::Get;
 use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hand_over_request::To;
-use baton_recipes::{Candidate, LeaderEvent, Session, SessionId, Token, Waiter};
+use baton_recipes::{
+    Candidate, Election, Error, LeaderEvent, Leadership, Session, SessionId, Token, Waiter,
+};
 use bytes::Bytes;
 use clap::Args;
 use futures_util::StreamExt;
@@ -18,7 +20,7 @@ use super::session::{Options, TEMPORARY_TTL, close, with_session};
 use super::timeout::within;
 use super::{stray, text};
 use crate::context::Context;
-use crate::error::{Failure, LOST, Result};
+use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::output::{self, Column, Reply, json_line, print_stderr, table_or_columns, word};
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
@@ -184,6 +186,10 @@ impl Elect {
         let value = value.map_or_else(|| holding.session.label().to_owned(), str::to_owned);
         let election = holding.session.election(name);
         let held = match self.priority {
+            priority if self.options.never_waits() => {
+                let tried = try_campaign(&election, &value, priority).await;
+                holding.finish_try(tried).await?
+            }
             Some(priority) => {
                 let campaign = election.campaign_with_priority(&value, priority);
                 holding.wait_with_priority(campaign).await?
@@ -249,8 +255,9 @@ impl Elect {
         let session = Session::open(&context.client, TEMPORARY_TTL).await?;
         let handing = self.hand_over_by(context, &session, name, value);
         let failed = format!("the leader of {name:?} has not handed over");
+        let limit = self.options.timeout.filter(|limit| !limit.is_zero());
         let handed = tokio::select! {
-            handed = within(self.options.timeout, handing, &failed) => handed,
+            handed = within(limit, handing, &failed) => handed,
             signal = signals.end() => Err(Failure::silent(exit_code_for(signal))),
         };
         close(context, session).await;
@@ -308,12 +315,31 @@ impl Elect {
                     describe_waiter(&leader)
                 ));
             }
+            if self.options.never_waits() {
+                let text = format!("the leader of {name:?} has not handed over yet");
+                return Err(Failure::new(NOT_OBTAINED, text));
+            }
             tokio::select! {
                 change = changes.next() => drop(change.transpose()?),
                 () = tokio::time::sleep(RECHECK_INTERVAL) => {}
             }
         }
     }
+}
+
+/// Becomes the leader only if there is no leader and no candidate that would be elected first.
+async fn try_campaign(
+    election: &Election,
+    value: &str,
+    priority: Option<u16>,
+) -> std::result::Result<Option<Leadership>, Error> {
+    if let Some(priority) = priority {
+        let waiting = election.successors().await?;
+        if waiting.iter().any(|other| other.priority <= priority) {
+            return Ok(None);
+        }
+    }
+    election.try_campaign(value).await
 }
 
 /// Asks the server to replace the leader that has `token` with a candidate.

@@ -45,7 +45,7 @@ impl Fence {
             })?;
             (vec![key.to_owned()], token.to_owned())
         };
-        match go::parse_int(&token, 10) {
+        match go::parse_int(token.trim(), 10) {
             Ok(token @ 1..) => {
                 let keys = keys.into_iter();
                 Ok(Some(

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 use super::timeout::{seconds, within};
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output::{self, json_line};
 
 /// Wait until a number of participants have arrived (countdown latch)
@@ -31,7 +31,7 @@ pub enum Latch {
     Wait {
         #[command(flatten)]
         which: LatchArgs,
-        /// Give up after this long and exit with code 75
+        /// Give up after this long and exit with code 75; 0 does not wait
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         timeout: Option<Duration>,
     },
@@ -88,6 +88,15 @@ impl Latch {
             Self::Arrive { which, who } => {
                 let missing = which.latch(context)?.arrive(&who).await?;
                 which.show(context, missing)
+            }
+            Self::Wait { which, timeout } if timeout == Some(Duration::ZERO) => {
+                match which.latch(context)?.missing().await? {
+                    0 => Ok(()),
+                    missing => Err(Failure::new(
+                        NOT_OBTAINED,
+                        format!("latch {:?} is waiting for {missing} more", which.name),
+                    )),
+                }
             }
             Self::Wait { which, timeout } => {
                 let latch = which.latch(context)?;

@@ -147,7 +147,8 @@ impl Run {
         }
         let name = text(name)?;
         let mut terminations = Signals::new(true)?;
-        let until = self.options.timeout.map(|limit| Instant::now() + limit);
+        let limit = self.options.timeout.filter(|limit| !limit.is_zero());
+        let until = limit.map(|limit| Instant::now() + limit);
         let start = Start::default();
         let done = loop {
             let session = tokio::select! {
@@ -215,7 +216,16 @@ impl Run {
             self.work(session, once.name(), command, grant, &mut signals)
                 .await
         };
-        let mut done = std::pin::pin!(once.run(work));
+        let done = async {
+            if !self.options.never_waits() {
+                return once.run(work).await;
+            }
+            once.try_run(work).await?.ok_or_else(|| {
+                let text = format!("another client is running {:?}", once.name());
+                Failure::new(NOT_OBTAINED, text)
+            })
+        };
+        let mut done = std::pin::pin!(done);
         let timeout = async {
             match until {
                 Some(until) => tokio::time::sleep_until(until).await,

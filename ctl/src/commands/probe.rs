@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
-use super::timeout::seconds;
+use super::timeout::positive;
 use crate::error::{Failure, Result};
 use crate::output::on_one_line;
 
@@ -44,11 +44,6 @@ pub struct Options {
     /// Number of consecutive failures after which the instance is no longer ready [default: 3]
     #[arg(long, requires = "probe", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     check_failures: Option<u32>,
-}
-
-fn positive(text: &str) -> std::result::Result<Duration, String> {
-    let duration = Some(seconds(text)?).filter(|duration| !duration.is_zero());
-    duration.ok_or_else(|| "must be greater than 0".to_owned())
 }
 
 impl Options {

@@ -89,8 +89,8 @@ fn read_list<T>(input: &mut impl BufRead, parse: impl Fn(&str) -> Result<T>) -> 
             return Err(Failure::new(INVALID_INPUT, "EOF"));
         }
         let line = String::from_utf8(line)
-            .map_err(|_| Failure::new(INVALID_INPUT, "an input line is not valid UTF-8"))?;
-        let line = line.trim();
+            .map_err(|_| Failure::new(INVALID_INPUT, "an input line is not valid UTF-8: save the file as UTF-8, not UTF-16 or a Windows code page"))?;
+        let line = line.trim_start_matches('\u{feff}').trim();
         if line.is_empty() {
             return Ok(list);
         }

@@ -60,6 +60,15 @@ impl Election {
         Acquire::new(&self.session, &self.name, Kind::Election).value(value)
     }
 
+    /// Like [`campaign`](Self::campaign), but returns `None` instead of waiting if the election has a leader.
+    ///
+    /// # Errors
+    /// As [`campaign`](Self::campaign).
+    pub async fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leadership>, Error> {
+        let hold = self.campaign(value).hold_if_free().await?;
+        Ok(hold.map(Leadership::from))
+    }
+
     /// Returns the leader; `None` if there is none.
     ///
     /// Cancel safe: this only reads.
