@@ -8,8 +8,9 @@ use baton_proto::v1::job;
 use baton_test_cluster::client::Client;
 use serde_json::json;
 
+use crate::hold;
 use crate::idempotency::{post_ok, post_with_id};
-use crate::support::{Call, Fixture, start_member, until_queue_len};
+use crate::support::{Call, Fixture, revoke, start_member, until_queue_len};
 
 const WORKER_QUEUE: &str = "baton.recipes/queue/mails/line";
 /// A visibility timeout or wait that does not end during a test.
@@ -122,4 +123,18 @@ async fn a_retry_supersedes_a_waiting_take() {
         (&stats["taken"], &stats["free"]),
         (&json!("1"), &json!(null))
     );
+}
+
+#[tokio::test]
+async fn a_hold_that_ends_with_its_member_is_not_an_attempt() {
+    let mut fixture = Fixture::of(1).await;
+    let client = fixture.client().clone();
+    push(&client, "hello").await;
+    let request = hold::with_ttl(hold::job("mails"), HOUR.as_millis() as u32);
+    let mut worker = hold::Call::of(&client, request).await;
+    let (session, _) = worker.held_with_session().await;
+    restart(&mut fixture).await;
+    revoke(&client, session).await;
+    let taken = taking(&client, take(0, HOUR)).response().await;
+    assert_eq!(taken.expect("a job").into_inner().jobs[0].attempt, 1);
 }

@@ -107,6 +107,14 @@ impl Services {
         Authenticator::new(&self.rpc)
     }
 
+    /// Tells open calls that the member is about to stop.
+    pub fn begin_shutdown(&self) {
+        self.coordinator
+            .job_queues
+            .is_shutting_down
+            .send_replace(true);
+    }
+
     /// Runs the coordinator, the maintenance jobs and health reporting until dropped.
     pub async fn run(&self) {
         let (rpc, core) = (&self.rpc, &self.rpc.core);

@@ -6,6 +6,7 @@
 mod job;
 mod target;
 
+use std::convert::Infallible;
 use std::future::pending;
 use std::pin::{Pin, pin};
 use std::sync::OnceLock;
@@ -375,11 +376,18 @@ impl Hold {
                 return Ok(self.loss_reason());
             }
         }
+        let excuse = async {
+            if let (Target::Job { queue, .. }, Acquired::Claim(held)) = (&self.target, &held) {
+                Box::pin(queue.excuse_on_shutdown(&self.coordinator, &held.job)).await;
+            }
+            pending::<Infallible>().await
+        };
         tokio::select! {
             biased;
             () = wait_queues.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss_reason()),
             () = sleep_or_pending(time_limit) => Ok("its time limit is over"),
             error = self.forward_release_requests(responses, fencing_token) => Err(error),
+            never = excuse => match never {},
         }
     }
 

@@ -18,6 +18,7 @@ use super::queue::{Queue, read_state};
 use crate::coordination::Coordinator;
 use crate::coordination::wait_queue::{self, KeyRef};
 use crate::core::Committed;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 /// A job and its claim. Dropping it releases the claim, and counts an attempt only if the job was [delivered](Self::delivered).
@@ -105,6 +106,20 @@ impl Queue {
             key_ref: coordinator.wait_queues.own(&claim, revisions),
             claim,
             job,
+        }
+    }
+
+    /// Waits until the member begins to shut down, and then stops counting the claim as an attempt. The worker is not at fault
+    /// if it fails to resume its hold on another member.
+    pub(crate) async fn excuse_on_shutdown(&self, coordinator: &Coordinator, job: &pb::Job) {
+        let mut is_shutting_down = coordinator.job_queues.is_shutting_down.subscribe();
+        let _ = is_shutting_down.wait_for(|it| *it).await;
+        // An older key also counts earlier attempts, and stays.
+        let attempt = self.keys.key(Dir::Attempt, &job.id);
+        let is_own = if_created(&attempt, job.fencing_token);
+        let txn = txn::when(vec![is_own], vec![txn::delete(&attempt)]);
+        if let Err(error) = coordinator.core().propose(INTERNAL_CALLER, txn).await {
+            tracing::debug!(%error, job = job.id, "cannot reset the attempt of a held job");
         }
     }
 

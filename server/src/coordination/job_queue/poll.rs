@@ -240,7 +240,11 @@ impl Poll<'_> {
             self.acknowledged = Acknowledged::of(acks, &claimed.result);
         }
         self.policy = Some(claimed.policy);
-        let is_alive = is_alive?;
+        let mut is_alive = is_alive?;
+        // A slow step must not use up the worker's time.
+        if !claimed.jobs.is_empty() && self.visibility.is_stale() {
+            is_alive = self.visibility.renew().await?;
+        }
         self.may_find_more = claimed.result.is_incomplete || !is_alive;
         // The leader is about to revoke a lease that it does not renew, so its jobs are returned and claimed again.
         Ok(if is_alive { claimed.jobs } else { Vec::new() })

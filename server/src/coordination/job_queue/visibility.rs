@@ -34,8 +34,7 @@ pub(super) struct RecentRenewals(Mutex<(Duration, BTreeMap<i64, Arc<Session>>)>)
 impl RecentRenewals {
     fn get(&self, lease: i64) -> Option<Arc<Session>> {
         let session = self.0.lock().1.get(&lease).cloned()?;
-        let age = session.ttl.saturating_sub(session.expires_in());
-        (age < RECENT.min(session.ttl / 100)).then_some(session)
+        (age(&session) < RECENT.min(session.ttl / 100)).then_some(session)
     }
 
     fn insert(&self, session: Session) -> Arc<Session> {
@@ -150,6 +149,12 @@ impl<'a> Visibility<'a> {
         Ok(self.session.is_some())
     }
 
+    /// Whether a notable part of the timeout has passed since the last renewal.
+    pub(super) fn is_stale(&self) -> bool {
+        let is_stale = |session: &Session| age(session) > session.ttl / 10;
+        self.session.as_deref().is_some_and(is_stale)
+    }
+
     /// Returns for how many milliseconds the claims are guaranteed.
     pub(super) fn safe_ms(&self) -> u32 {
         self.session.as_deref().map_or(0, safe_ms)
@@ -244,6 +249,11 @@ pub(crate) async fn extend_job(
         }),
         false => Err(RpcError::JobNotHeld),
     }
+}
+
+/// Returns the time since the last renewal was sent.
+fn age(session: &Session) -> Duration {
+    session.ttl.saturating_sub(session.expires_in())
 }
 
 fn safe_ms(session: &Session) -> u32 {
