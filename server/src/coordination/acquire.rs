@@ -192,7 +192,7 @@ impl Coordinator {
             .enter(caller, positions, lease, value)
             .await?;
         // Elections are exempt: a session may legitimately lead one forever while it waits in another.
-        drop(seat);
+        seat.committed(self.core());
         if kind == Kind::Lock && !waiter.is_first {
             Box::pin(self.check_deadlock(caller, &waiter, lease)).await?;
         }

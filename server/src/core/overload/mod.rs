@@ -94,7 +94,7 @@ pub struct Overload {
     medium_reads: Pool,
     large_reads: Pool,
     responses: Pool,
-    /// A Raft term, and the lowest commit latency of a bulk write in it.
+    /// A Raft term, and the lowest commit latency that was measured in it.
     fastest_commit: Mutex<Option<(u64, Duration)>>,
     /// The latest start of a read barrier that a queued read has passed.
     barrier_passed: Mutex<Option<Instant>>,

@@ -26,7 +26,7 @@ const BULK_FLUSH_BYTES: u64 = QUEUE_BYTES_MAX / 4 * 3;
 #[derive(Default)]
 pub struct WriteSeat {
     _permit: Option<Permit>,
-    /// When the write was admitted to the tight window.
+    /// When the write was admitted, if its commit latency sizes the tight window.
     admitted: Option<Instant>,
 }
 
@@ -140,7 +140,8 @@ impl Core {
         };
         Ok(WriteSeat {
             _permit: Some(permit),
-            admitted: is_tight.then(Instant::now),
+            // Acquisitions are small. The latency of large writes alone would overestimate the round trip.
+            admitted: (is_tight || priority == Priority::Acquire).then(Instant::now),
         })
     }
 
