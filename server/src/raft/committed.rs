@@ -26,6 +26,11 @@ impl Raft {
             && is_committed.await.is_ok()
     }
 
+    /// Returns the index of the last log entry, which may not be committed yet.
+    pub fn last_index(&self) -> u64 {
+        self.last_log_id().map_or(0, |id| id.index)
+    }
+
     /// Reads the first few of these committed entries: the index of each, and its command if it has one. Returns `None` if the
     /// first one cannot be read.
     pub fn commands(&self, indexes: RangeInclusive<u64>) -> Option<Vec<(u64, Option<Bytes>)>> {

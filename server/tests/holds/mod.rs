@@ -117,6 +117,34 @@ fn safe_until_does_not_outlast_the_hold_when_renewals_are_slow() {
     });
 }
 
+/// A late renewal must not wait for the Raft log, although the leader would otherwise have announced the lease as quiet.
+#[test]
+fn a_hold_survives_a_slow_renewal_while_writes_congest_the_raft_log() {
+    with_simulated_clock(1, |cluster| async move {
+        const DELAY: Duration = Duration::from_millis(250);
+        let leader = cluster.leader();
+        let request = HoldRequest {
+            ttl_ms: 3000,
+            ..lock()
+        };
+        let mut holder = Call::open(&serve(&cluster, leader % MEMBERS + 1), request).await;
+        holder.held().await.expect("the lock is free");
+        for member in 1..=MEMBERS {
+            cluster.disks(member).slow_down(TTL);
+        }
+        let mut kv = KvClient::new(serve(&cluster, leader));
+        tokio::spawn(async move {
+            loop {
+                let _ = kv.put(put_request("bulk")).await;
+            }
+        });
+        for delay in [Duration::ZERO, DELAY, Duration::ZERO, Duration::ZERO] {
+            cluster.net.set_delay((delay, delay));
+            assert_eq!(holder.next().await.expect("a response").event, None);
+        }
+    });
+}
+
 #[test]
 fn a_waiter_keeps_its_position_across_a_compaction() {
     with_simulated_clock(1, |cluster| async move {

@@ -11,6 +11,9 @@
 //! abandoned one ends on time, or an election timeout after a failover. Announcements are not replicated state: a member that
 //! missed one gives the full TTL.
 //!
+//! A retraction waits behind all bulk writes in the Raft log, and load is also what makes renewals late. The leader therefore
+//! postpones announcements while [commits are slow](Lessor::note_slow_commit).
+//!
 //! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
 
 mod unapplied;
@@ -45,6 +48,8 @@ const TIMER_BATCH_MAX: usize = 2000;
 const RETRY: Duration = Duration::from_millis(200);
 /// Percentage of its TTL after which an unrenewed lease counts as quiet.
 const QUIET_PERCENT: u32 = 40;
+/// Time after a slow commit, in election timeouts, during which no lease is announced.
+const CONGESTED_TIMEOUTS: u32 = 5;
 /// Maximum delay of an expiry, in election timeouts, while a blocked thread may have unread renewals.
 const DRAIN_TIMEOUTS: u32 = 30;
 
@@ -99,6 +104,8 @@ struct Primary {
     /// rescheduled.
     timers: BTreeSet<(Instant, i64)>,
     announcements: Announcements,
+    /// No lease is announced before this time.
+    congested_until: Option<Instant>,
 }
 
 /// Announcements and retractions, in the order in which they have to reach the log.
@@ -223,7 +230,8 @@ impl Primary {
                 due.lease_ids.push(id);
                 continue;
             }
-            if !lease.is_quiet && lease.next_timer() <= now {
+            let congested_until = self.congested_until.filter(|until| *until > now);
+            if !lease.is_quiet && lease.next_timer() <= now && congested_until.is_none() {
                 lease.is_quiet = true;
                 let left = lease.deadline.duration_since(now).as_millis();
                 // Round up to whole milliseconds.
@@ -231,7 +239,8 @@ impl Primary {
                 self.announcements.push(id, ms);
                 quiet += 1;
             }
-            lease.timer = lease.next_timer();
+            let earliest = congested_until.map_or(now, |until| until.min(lease.deadline));
+            lease.timer = lease.next_timer().max(earliest);
             self.timers.insert((lease.timer, id));
         }
         (due, None)
@@ -301,6 +310,13 @@ impl Lessor {
         }
         self.rearm.notify_one();
         self.ended.notify_waiters();
+    }
+
+    /// Records that an entry is taking long to commit, which postpones announcements.
+    pub fn note_slow_commit(&self) {
+        if let Some(primary) = self.primary.lock().as_mut() {
+            primary.congested_until = Some(now() + self.election_timeout * CONGESTED_TIMEOUTS);
+        }
     }
 
     /// Drops all deadlines, because this member is no longer the leader.
@@ -783,6 +799,21 @@ mod tests {
             () = run => {}
             () = renew => {}
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_commit_postpones_announcements_but_no_expiry() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        lessor.effects(&granted(7, 3));
+        lessor.effects(&granted(8, 10));
+        lessor.note_slow_commit();
+        let announced = || Vec::from_iter(lessor.announced.lock().in_term.keys().copied());
+        assert_eq!(ends(&lessor, seconds(2)).await, []);
+        assert_eq!(announced(), [0; 0]);
+        assert_eq!(ends(&lessor, seconds(2)).await, [(7, seconds(1) + GRACE)]);
+        assert_eq!(ends(&lessor, seconds(2)).await, []);
+        assert_eq!(announced(), [8]);
     }
 
     /// The intervening leader may ignore announcements, as earlier releases do.
