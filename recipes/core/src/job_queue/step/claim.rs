@@ -145,7 +145,10 @@ impl Planner<'_> {
     /// Claims the first available jobs and returns their ids. Overdue jobs among them are backed off or dead-lettered instead.
     fn choose(&self, view: &impl View, claim: &QueueClaim, plan: &mut Plan) -> Vec<String> {
         let keys = &self.keys;
-        let wanted = (claim.most as usize).min(BATCH_MAX).min(slots(view));
+        // Each job stores the label and the queue's name twice, which would multiply a long one.
+        let fitting = CLAIM_BYTES_MAX / (2 * (keys.root().len() + claim.label.len()));
+        let most = (claim.most as usize).min(fitting.clamp(1, BATCH_MAX));
+        let wanted = most.min(slots(view));
         let mut ids = Vec::new();
         if wanted == 0 {
             return ids;

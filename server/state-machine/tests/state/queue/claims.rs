@@ -195,6 +195,15 @@ fn a_claim_is_bounded_in_payload_bytes() {
 }
 
 #[test]
+fn a_claim_is_bounded_in_label_bytes() {
+    let mut world = world();
+    world.step(push(["a", "b", "c"].map(job)));
+    let mut step = claim(3);
+    step.claims[0].label = bytes(&"w".repeat(600_000));
+    assert_eq!(texts(&world.step(step).jobs), "a b");
+}
+
+#[test]
 fn only_the_member_that_awaits_the_response_reads_payloads() {
     struct Unreadable;
     impl Archive for Unreadable {
