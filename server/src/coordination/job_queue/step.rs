@@ -15,6 +15,8 @@ use crate::rpc::error::RpcError;
 
 /// Maximum number of jobs and results in one step, which keeps applying it short.
 const ITEMS_MAX: usize = 10_000;
+/// Maximum of a step's items times the length of the queue's name, which each item repeats in its keys.
+const NAME_BYTES_MAX: usize = 4 << 20;
 /// Upper bound on the size of a log entry without its queue name, caller and items.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 /// Upper bound on the size of an item's tag and length.
@@ -64,7 +66,7 @@ impl Queue {
         let used = ENTRY_OVERHEAD_BYTES + self.keys.name().len() + caller.encoded_len();
         let bytes_max = coordinator.core().identity().request_bytes_max;
         Room {
-            items: ITEMS_MAX,
+            items: (NAME_BYTES_MAX / self.keys.name().len()).clamp(1, ITEMS_MAX),
             bytes: bytes_max.saturating_sub(used),
         }
     }
