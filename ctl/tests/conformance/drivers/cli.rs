@@ -11,6 +11,9 @@ use crate::driver::*;
 /// The server's URL.
 pub struct Cli(pub String);
 
+/// Exit code after SIGTERM, which makes `queue pop` return its job.
+const TERMINATED: u8 = 143;
+
 /// The command that runs under a hold. It prints the grant, then reads its exit code from descriptor 3.
 const WORK: &str = r#"echo "${BATON_FENCING_TOKEN:-0}|$BATON_LOCK_KEY|${BATON_JOB_ID:+$(cat)}"
 read code <&3; exit $code"#;
@@ -125,13 +128,20 @@ impl Driver for Cli {
             tokio::select! {
                 ending = work.run(grant) => exit_code = match (ending, resource) {
                     (Ending::Done, _) => 0,
-                    (Ending::Return, Resource::Job) => 1,
+                    (Ending::Return, Resource::Job) => TERMINATED,
                     (Ending::Fail(code), Resource::RetriedJob(..)) => code,
                     other => panic!("batonctl cannot express {other:?}"),
                 },
                 _ = child.wait() => {}
             }
-            let _ = input.write_all(format!("{exit_code}\n").as_bytes()).await;
+            if exit_code == TERMINATED {
+                let pid = child.id().unwrap().to_string();
+                let mut kill = Command::new("sh");
+                kill.args(["-c", r#"kill -TERM "$0""#, &pid]);
+                assert!(kill.status().await.unwrap().success());
+            } else {
+                let _ = input.write_all(format!("{exit_code}\n").as_bytes()).await;
+            }
         }
         let output = child.wait_with_output().await.unwrap();
         match text(&output.stderr) {

@@ -130,7 +130,15 @@ impl Purge {
 /// Requeues all dead jobs and returns how many.
 pub async fn revive_all(context: &Context, name: &str) -> Result<u64> {
     let queue = view(context, name)?;
-    count_with_progress(queue.revive_all(), "revived", queue.counts().await?.dead).await
+    let dead = queue.counts().await?.dead;
+    let revived = count_with_progress(queue.revive_all(), "revived", dead).await?;
+    if revived < dead {
+        let skipped = job_count(dead - revived);
+        output::print_stderr(format_args!(
+            "batonctl: {skipped} not revived: a job stays dead while another job has its deduplication key"
+        ));
+    }
+    Ok(revived)
 }
 
 /// Deletes all dead jobs and returns how many.

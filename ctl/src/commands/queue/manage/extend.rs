@@ -79,7 +79,7 @@ impl Extend {
         }
         let safe = go::duration(Duration::from_millis(response.safe_ms.into()));
         output::print(format!(
-            "Job {} will not be redelivered for {safe}\n",
+            "The claim on job {} lasts at least {safe}, unless its worker ends it\n",
             self.job
         ))
     }

@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::RangeRequest;
-use baton_proto::mvccpb::KeyValue;
+use bytes::Bytes;
 
 use super::ManageError;
 use super::entry::{self, Entry, Lookup, id_of};
 use super::reader::{Reader, read_each, with_value};
-use super::walk::Pages;
+use super::walk::{INDEXED_KEYS, Pages};
 use crate::job_queue::{Dir, Keys};
 
 /// Keys per read of a search.
@@ -77,15 +77,28 @@ impl<R: Reader> Search<'_, R> {
                 min_create_revision: revision,
                 max_create_revision: revision,
                 keys_only: true,
-                ..self.keys.oldest(Dir::Later, "", PAGE_KEYS)
+                ..self.keys.oldest(Dir::Later, "", INDEXED_KEYS)
             }]
         });
         let ranges: Vec<_> = ranges.collect();
         // On etcd each of these ranges is a scan, so a request has few of them.
         for ranges in ranges.chunks(8) {
             let reads = read_each(self.reader, ranges.to_vec()).await?;
-            let pairs = reads.into_iter().flat_map(|[read]| read.range.kvs);
-            self.take(Dir::Later, pairs.collect()).await?;
+            for [read] in reads {
+                let mut candidates: Vec<Bytes> =
+                    read.range.kvs.iter().map(|pair| pair.key.clone()).collect();
+                // A push with more jobs than the limit probably gave all of them the same due time.
+                if let Some(last) = read.range.kvs.last().filter(|_| read.range.more)
+                    && let Some((due, _)) = self.keys.parse_later(&last.key)
+                {
+                    let pushed = self
+                        .wanted
+                        .iter()
+                        .filter(|it| *it.1 == last.create_revision);
+                    candidates.extend(pushed.map(|(id, _)| self.keys.later(due, id)));
+                }
+                self.take(Dir::Later, candidates).await?;
+            }
         }
         Ok(())
     }
@@ -104,18 +117,18 @@ impl<R: Reader> Search<'_, R> {
         while !self.wanted.is_empty()
             && let Some(page) = pages.next(self.reader, PAGE_KEYS).await?
         {
-            self.take(dir, page).await?;
+            self.take(dir, page.into_iter().map(|pair| pair.key).collect())
+                .await?;
         }
         Ok(())
     }
 
-    /// Reads the entries of the wanted jobs among `pairs`, which have no values.
-    async fn take(&mut self, dir: Dir, mut pairs: Vec<KeyValue>) -> Result<(), R::Error> {
+    /// Reads those of the `candidates` in `dir` that belong to wanted jobs.
+    async fn take(&mut self, dir: Dir, mut candidates: Vec<Bytes>) -> Result<(), R::Error> {
         let (reader, keys) = (self.reader, self.keys);
-        pairs.retain(|pair| {
-            id_of(keys, dir, &pair.key).is_some_and(|id| self.wanted.contains_key(&id))
-        });
-        let ranges = pairs.into_iter().map(|pair| [with_value(pair.key)]);
+        candidates
+            .retain(|key| id_of(keys, dir, key).is_some_and(|id| self.wanted.contains_key(&id)));
+        let ranges = candidates.into_iter().map(|key| [with_value(key)]);
         let reads = read_each(reader, ranges.collect()).await?;
         let pairs = reads.into_iter().flat_map(|[read]| read.range.kvs);
         let mut entries = pairs.filter_map(|pair| Entry::parse(keys, pair)).collect();

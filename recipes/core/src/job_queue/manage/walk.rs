@@ -1,5 +1,7 @@
 //! Paged iteration over the jobs in one state.
 
+use std::collections::BTreeMap;
+
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
@@ -7,6 +9,10 @@ use bytes::Bytes;
 use super::entry::{self, Entry};
 use super::reader::{Reader, key_after, read_each, read_one};
 use crate::job_queue::{Dir, Keys, id};
+use crate::txn::prefix_end;
+
+/// The largest limit of a read by create revision. Baton serves up to 4095 keys from its index, and scans for more.
+pub(super) const INDEXED_KEYS: usize = 2000;
 
 /// Reads a range in key order, one page at a time.
 #[derive(Clone, Debug)]
@@ -70,8 +76,8 @@ pub(super) struct DeliveryOrder {
     pub until: i64,
     /// `None` at the end.
     pub priority: Option<u32>,
-    /// The create revision and id of the last key that was returned for `priority`.
-    pub after: (i64, Bytes),
+    /// The last key that was returned for `priority`.
+    pub after: Position,
 }
 
 impl DeliveryOrder {
@@ -88,64 +94,169 @@ impl DeliveryOrder {
         &mut self,
         reader: &R,
         keys: &Keys,
-        mut limit: usize,
+        limit: usize,
     ) -> Result<Option<Vec<KeyValue>>, R::Error> {
         let Some(priority) = self.priority else {
             return Ok(None);
         };
-        loop {
-            let (mut found, is_complete) = self.read(reader, keys, priority, limit).await?;
-            found.sort_by(|a, b| a.0.cmp(&b.0));
-            if is_complete {
-                (self.priority, self.after) = (None, Default::default());
-                for dir in self.dirs {
-                    let next = next_priority(reader, keys, *dir, priority + 1).await?;
-                    self.priority = self.priority.into_iter().chain(next).min();
-                }
-            } else if let Some((last, _)) = found.last() {
-                self.after = last.clone();
-            } else {
-                // One revision created more keys than the limit.
-                limit *= 2;
-                continue;
-            }
-            return Ok(Some(found.into_iter().map(|(_, pair)| pair).collect()));
+        let mut sample = self.by_age(reader, keys, priority, limit).await?;
+        if sample.stalls_after(&self.after) {
+            sample = self.by_age(reader, keys, priority, INDEXED_KEYS).await?;
         }
+        if let Some((revision, _)) = sample.cut
+            && sample.stalls_after(&self.after)
+        {
+            if revision > self.after.0 {
+                self.after = (revision, Bytes::new());
+                return Ok(Some(Vec::new()));
+            }
+            let stem = sample
+                .stem(revision)
+                .unwrap_or_else(|| subdirectory(priority).into());
+            return self
+                .by_key(reader, keys, revision, &stem, limit)
+                .await
+                .map(Some);
+        }
+        // The limit may cut between keys of one revision, which etcd returns in any order. Leave that revision to the next read.
+        let horizon = sample.cut.as_ref().map(|(revision, _)| *revision);
+        let found = self.advance(sample, |(revision, _)| {
+            horizon.is_none_or(|it| *revision < it)
+        });
+        if horizon.is_none() {
+            (self.priority, self.after) = (None, Position::default());
+            for dir in self.dirs {
+                let next = next_priority(reader, keys, *dir, priority + 1).await?;
+                self.priority = self.priority.into_iter().chain(next).min();
+            }
+        }
+        Ok(Some(found))
     }
 
-    /// Returns the next keys of a priority with their positions, and whether they are its last ones.
-    async fn read<R: Reader>(
+    /// Reads the oldest keys of a priority, starting with the revision of the last key.
+    async fn by_age<R: Reader>(
         &self,
         reader: &R,
         keys: &Keys,
         priority: u32,
         limit: usize,
-    ) -> Result<(Vec<((i64, Bytes), KeyValue)>, bool), R::Error> {
+    ) -> Result<Sample, R::Error> {
+        let range = |dir| RangeRequest {
+            min_create_revision: self.after.0,
+            max_create_revision: self.until,
+            ..keys.oldest(dir, &subdirectory(priority), limit)
+        };
+        self.read(reader, keys, range).await
+    }
+
+    /// Returns the next keys of a revision that has too many to read at once. Their ids start with `stem`.
+    async fn by_key<R: Reader>(
+        &mut self,
+        reader: &R,
+        keys: &Keys,
+        revision: i64,
+        stem: &Bytes,
+        limit: usize,
+    ) -> Result<Vec<KeyValue>, R::Error> {
+        self.after = self.after.clone().max((revision, stem.clone()));
+        let key = |dir, tail: &[u8]| [&keys.key(dir, "")[..], tail].concat();
+        let range = |dir| RangeRequest {
+            key: key_after(&key(dir, &self.after.1)),
+            range_end: prefix_end(&key(dir, stem)),
+            min_create_revision: revision,
+            max_create_revision: revision,
+            ..keys.first(dir, limit)
+        };
+        let sample = self.read(reader, keys, range).await?;
+        let cut = sample.cut.clone();
+        let found = self.advance(sample, |position| {
+            cut.as_ref().is_none_or(|cut| position <= cut)
+        });
+        if cut.is_none() {
+            self.after = (revision + 1, Bytes::new());
+        }
+        Ok(found)
+    }
+
+    async fn read<R: Reader>(
+        &self,
+        reader: &R,
+        keys: &Keys,
+        range: impl Fn(Dir) -> RangeRequest,
+    ) -> Result<Sample, R::Error> {
         let ranges = self.dirs.iter().map(|dir| {
             [RangeRequest {
-                min_create_revision: self.after.0,
-                max_create_revision: self.until,
                 keys_only: *dir == Dir::Job,
-                ..keys.oldest(*dir, &subdirectory(priority), limit)
+                ..range(*dir)
             }]
         });
         let reads = read_each(reader, ranges.collect()).await?;
-        // The limit may cut between keys of one revision, which etcd returns in any order. Leave that revision to the next read.
-        let cut = reads.iter().filter(|[read]| read.range.more);
-        let horizon = cut
-            .filter_map(|[read]| Some(read.range.kvs.last()?.create_revision))
-            .min();
-        let mut found = Vec::new();
+        let mut sample = Sample::default();
         for (dir, [read]) in self.dirs.iter().zip(reads) {
-            for pair in read.range.kvs {
-                let id = Bytes::copy_from_slice(keys.tail(*dir, &pair.key).unwrap_or_default());
-                let position = (pair.create_revision, id);
-                if position > self.after && horizon.is_none_or(|horizon| position.0 < horizon) {
-                    found.push((position, pair));
-                }
-            }
+            let position = |pair: &KeyValue| {
+                let id = keys.tail(*dir, &pair.key).unwrap_or_default();
+                (pair.create_revision, pair.key.slice_ref(id))
+            };
+            let cut = read
+                .range
+                .kvs
+                .last()
+                .filter(|_| read.range.more)
+                .map(position);
+            sample.cut = sample.cut.into_iter().chain(cut).min();
+            let pairs = read.range.kvs.into_iter();
+            sample
+                .pairs
+                .extend(pairs.map(|pair| (position(&pair), pair)));
         }
-        Ok((found, horizon.is_none()))
+        Ok(sample)
+    }
+
+    /// Returns the new keys of `sample` up to the first whose position is not `is_settled`, and moves past them.
+    fn advance(
+        &mut self,
+        mut sample: Sample,
+        is_settled: impl Fn(&Position) -> bool,
+    ) -> Vec<KeyValue> {
+        sample
+            .pairs
+            .retain(|position, _| *position > self.after && is_settled(position));
+        if let Some((last, _)) = sample.pairs.last_key_value() {
+            self.after = last.clone();
+        }
+        sample.pairs.into_values().collect()
+    }
+}
+
+/// A key's create revision and the id of its job.
+type Position = (i64, Bytes);
+
+/// The keys that one read found in all directories.
+#[derive(Default)]
+struct Sample {
+    pairs: BTreeMap<Position, KeyValue>,
+    /// The lowest position at which the limit ended a directory's keys.
+    cut: Option<Position>,
+}
+
+impl Sample {
+    /// Whether the sample is incomplete and has no whole revision beyond `position`.
+    fn stalls_after(&self, position: &Position) -> bool {
+        let next = self.pairs.keys().find(|it| *it > position);
+        let cut = self.cut.as_ref();
+        cut.is_some_and(|(cut, _)| next.is_none_or(|(revision, _)| revision >= cut))
+    }
+
+    /// Returns the start of the ids of `revision` if they come from one push, in which case only their index differs.
+    fn stem(&self, revision: i64) -> Option<Bytes> {
+        let mut ids = self
+            .pairs
+            .keys()
+            .filter(|it| it.0 == revision)
+            .map(|it| &it.1);
+        let first = ids.next()?;
+        let stem = first.slice(..=first.iter().rposition(|byte| *byte == b'-')?);
+        ids.all(|id| id.starts_with(&stem)).then_some(stem)
     }
 }
 

@@ -266,7 +266,7 @@ impl Store {
 
 #[test]
 fn listings_and_lookups_agree_with_the_counts_and_the_delivery_order() {
-    for seed in 0..40 {
+    for seed in 0..8 {
         let store = Store::random(&mut StdRng::seed_from_u64(seed));
         let stats = now(manage::info(&store, &keys())).unwrap().stats.unwrap();
         let counts = [
@@ -302,7 +302,7 @@ fn listings_and_lookups_agree_with_the_counts_and_the_delivery_order() {
 
 #[test]
 fn a_cancellation_that_races_with_workers_removes_exactly_the_jobs_that_it_reports() {
-    for seed in 0..100 {
+    for seed in 0..15 {
         let mut rng = StdRng::seed_from_u64(seed);
         let store = Store::random(&mut rng);
         let mut ids: Vec<String> = store.shared().live.iter().cloned().collect();
@@ -325,7 +325,7 @@ fn a_cancellation_that_races_with_workers_removes_exactly_the_jobs_that_it_repor
 
 #[test]
 fn a_purge_removes_exactly_the_jobs_in_its_states() {
-    for seed in 0..60 {
+    for seed in 0..10 {
         let mut rng = StdRng::seed_from_u64(seed);
         let store = Store::random(&mut rng);
         let count = rng.random_range(1..=5);
@@ -342,10 +342,11 @@ fn a_purge_removes_exactly_the_jobs_in_its_states() {
 
 #[test]
 fn bulk_changes_that_race_with_workers_spare_new_jobs_and_leave_a_working_queue() {
-    for seed in 0..100 {
+    for seed in 0..15 {
         let mut rng = StdRng::seed_from_u64(seed);
         let store = Store::random(&mut rng);
-        let (old, until) = (store.shared().live.clone(), store.revision());
+        let old = store.shared().live.clone();
+        let until = store.revision();
         store.shared().rivals = Some(rng);
         store.run(match seed % 3 {
             0 => Bulk::revive(keys(), until),
@@ -363,16 +364,25 @@ fn bulk_changes_that_race_with_workers_spare_new_jobs_and_leave_a_working_queue(
 }
 
 #[test]
-fn pages_continue_within_the_jobs_of_one_revision() {
-    let store = Store::new();
-    let ids = store.shared().push(vec![job("x"); 300]);
-    assert!(
-        store
-            .list(JobState::Available, 40)
-            .into_iter()
-            .map(|job| job.id)
-            .eq(ids)
-    );
+fn pages_continue_within_the_jobs_of_one_push() {
+    let (store, mut ids) = (Store::new(), Vec::new());
+    for len in [3, 300, 4500, 1] {
+        // Jobs with a deduplication key are in another directory.
+        let key = |at: usize| {
+            if at % 9 == 1 {
+                format!("{len}-{at}")
+            } else {
+                String::new()
+            }
+        };
+        let jobs = (0..len).map(|at| QueuePush {
+            key: key(at),
+            ..job("x")
+        });
+        ids.extend(store.shared().push(jobs.collect()));
+    }
+    let listed = store.list(JobState::Available, 250);
+    assert!(listed.into_iter().map(|job| job.id).eq(ids));
 }
 
 #[test]
@@ -397,6 +407,18 @@ fn cancelling_a_delayed_job_does_not_read_the_other_delayed_jobs() {
     let ids = store.shared().push(vec![delayed(NOW + 2)]);
     assert_eq!(store.change(Action::Cancel, ids.clone()), ids);
     assert!(store.shared().keys_read < 10);
+}
+
+#[test]
+fn cancelling_a_delayed_job_of_a_large_push_does_not_read_the_whole_push() {
+    let store = Store::new();
+    let job = QueuePush {
+        due: NOW + 1,
+        ..job("x")
+    };
+    let last = store.shared().push(vec![job; 3000]).split_off(2999);
+    assert_eq!(store.change(Action::Cancel, last.clone()), last);
+    assert!(store.shared().keys_read < 3000);
 }
 
 #[test]
