@@ -41,18 +41,14 @@ impl World {
         KvClient::new(self.routes()).put(put).await.unwrap();
     }
 
-    async fn take(&self) -> Vec<pb::Job> {
+    /// Without a transport, the jobs stay claimed only for as long as the response exists.
+    async fn take(&self) -> tonic::Response<pb::TakeJobsResponse> {
         let request = pb::TakeJobsRequest {
             queue: "q".to_owned(),
             most: 10,
             ..pb::TakeJobsRequest::default()
         };
-        self.client()
-            .take_jobs(request)
-            .await
-            .unwrap()
-            .into_inner()
-            .jobs
+        self.client().take_jobs(request).await.unwrap()
     }
 }
 
@@ -160,7 +156,7 @@ fn overlapping_ticks_follow_the_policy() {
                 .await;
             world.until(3).await;
             assert_eq!(
-                (world.ticks().len(), world.take().await.len()),
+                (world.ticks().len(), world.take().await.get_ref().jobs.len()),
                 (pushed, available)
             );
         });
@@ -271,7 +267,8 @@ fn the_last_result_follows_the_job() {
         world.set(schedule("*/2 * * * * *")).await;
         world.until(2).await;
         assert_eq!(world.last_result().await, RunResult::Queued);
-        let job = world.take().await.remove(0);
+        let taken = world.take().await;
+        let job = taken.get_ref().jobs[0].clone();
         assert_eq!(world.last_result().await, RunResult::Running);
         let ack = pb::AcknowledgeJobRequest {
             queue: "q".to_owned(),

@@ -87,7 +87,7 @@ impl Timetable {
     /// Uses the zone that `default` returns, unless the timetable has one.
     ///
     /// # Errors
-    /// That of `default`.
+    /// The error that `default` returns.
     pub fn or_zone<E>(mut self, default: impl FnOnce() -> Result<TimeZone, E>) -> Result<Self, E> {
         self.zone = Some(self.zone.map_or_else(default, Ok)?);
         Ok(self)
