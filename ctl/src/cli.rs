@@ -11,8 +11,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::commands::{
     alarm, auth, barrier, check, completion, counter, elect, endpoint, follow, group, guard,
-    history, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, quota, rate,
-    run, schedule, semaphore, service, snapshot, txn, version, watch, why,
+    history, input, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, quota,
+    rate, run, schedule, semaphore, service, snapshot, txn, version, watch, why,
 };
 use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
@@ -252,6 +252,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Option<Cli>> {
         Ok(matches) => matches,
         Err(error) => return explain(&error, &command, &arguments),
     };
+    input::check_identifiers(&matches)?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| Failure::error(error.to_string()))?;
     Ok(Some(cli))
 }
@@ -332,7 +333,10 @@ fn explain(
     ]
     .iter()
     .any(|name| path.ends_with(name));
-    let hint = if error.kind() == ErrorKind::UnknownArgument && takes_command {
+    let is_unknown = error.kind() == ErrorKind::UnknownArgument;
+    let hint = if is_unknown && matches!(name.as_bytes(), [b'-', b'0'..=b'9', ..]) {
+        "A duration or count must not be negative. Put -- before other arguments that start with a dash. "
+    } else if is_unknown && takes_command {
         "Put -- before the command to run and its flags. "
     } else {
         ""

@@ -14,6 +14,7 @@ pub mod group;
 pub mod guard;
 pub mod history;
 mod hold;
+pub mod input;
 pub mod kv;
 pub mod latch;
 pub mod lease;

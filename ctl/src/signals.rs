@@ -46,6 +46,14 @@ impl Signals {
         )
     }
 
+    /// Returns a stream that never yields a signal.
+    pub fn none() -> Self {
+        Self {
+            received: mpsc::unbounded_channel().1,
+            end: None,
+        }
+    }
+
     fn of(kinds: impl Iterator<Item = Signal>) -> std::io::Result<Self> {
         let (sender, received) = mpsc::unbounded_channel();
         for kind in kinds {

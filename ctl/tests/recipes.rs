@@ -6,8 +6,12 @@
 mod cron;
 #[path = "recipes/discovery.rs"]
 mod discovery;
+#[path = "recipes/input.rs"]
+mod input;
 #[path = "recipes/nested.rs"]
 mod nested;
+#[path = "recipes/queue_work.rs"]
+mod queue_work;
 #[path = "recipes/shared_with_rpcs.rs"]
 mod shared_with_rpcs;
 mod support;

@@ -1,0 +1,145 @@
+//! `batonctl queue pop`: claims one job, and prints it or runs a command for it.
+
+use std::ffi::OsString;
+use std::future::pending;
+
+use baton_recipes::{Job, LossReason, Session};
+use clap::Args;
+use tokio::time::timeout;
+
+use super::command::{COMPLETED, JobCommand, Overrides, RETURNED, describe, failure};
+use crate::commands::session::{Options, close};
+use crate::commands::timeout::within;
+use crate::context::Context;
+use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
+use crate::output;
+use crate::signals::{Signals, exit_code_for};
+use crate::supervise::{Exit, Reporter, describe_loss};
+
+/// Claim the next job, waiting if none is available
+#[derive(Args, Debug)]
+#[command(
+    override_usage = "batonctl queue pop [options] <NAME> [-- COMMAND...]",
+    after_help = "\
+Without a command, prints the job and acknowledges it, which removes it from the queue.
+
+With a command, passes the job on standard input and acknowledges it if the command exits with code
+0. If the command fails, the job is retried after a backoff. If SIGTERM or SIGINT interrupts the
+command, the job returns to its position and the attempt does not count. Delivery is at least once,
+so the command should be idempotent.
+
+The command's environment has BATON_JOB_ID and BATON_JOB_ATTEMPT, and also BATON_LOCK_KEY and
+BATON_FENCING_TOKEN, with which `batonctl put --fence` writes only while this worker still holds
+the claim."
+)]
+pub struct Pop {
+    /// Queue name
+    name: String,
+    /// Command to run, with the job on standard input
+    #[arg(last = true, hide = true)]
+    command: Vec<OsString>,
+    /// Exit with code 75 instead of waiting if no job is available
+    #[arg(long = "try")]
+    only_try: bool,
+    #[command(flatten)]
+    overrides: Overrides,
+    #[command(flatten)]
+    options: Options,
+}
+
+impl Pop {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let mut signals = Signals::new(!self.command.is_empty())?;
+        let session = self.options.open(context, &self.command).await?;
+        let done = self.pop(context, &session, &mut signals).await;
+        close(context, session).await;
+        done
+    }
+
+    async fn pop(&self, context: &Context, session: &Session, signals: &mut Signals) -> Result<()> {
+        let command = JobCommand::new(&self.command, session, &self.options)?;
+        let job = tokio::select! {
+            job = self.wait(session) => job?,
+            signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
+        };
+        if self.command.is_empty() {
+            return print(job).await;
+        }
+        let (id, reporter) = (job.id().to_string(), command.reporter);
+        let exit = match command.run(&job, signals, Box::pin(pending())).await {
+            Ok(Exit::Completed(0)) => return acknowledge(context, job, reporter).await,
+            exit => exit,
+        };
+        // A command that was asked to stop has not failed.
+        let counted = exit
+            .as_ref()
+            .ok()
+            .filter(|_| signals.last_termination().is_none());
+        let is_removed = matches!(exit, Ok(Exit::Stopped(Some(LossReason::Removed))));
+        let settling = async {
+            match counted.and_then(|exit| failure(&job, *exit)) {
+                Some(reason) => job.fail(reason).await.map(|failed| describe(&failed)),
+                None => job.release().await.map(|()| RETURNED),
+            }
+        };
+        let settled = timeout(context.flags.command_timeout, settling).await;
+        // Releasing a claim that is gone succeeds, but returns no job.
+        if let (Ok(Ok(status)), false) = (settled, is_removed) {
+            reporter.report(format_args!("job {id} {status}"));
+        }
+        Err(match exit? {
+            Exit::Completed(code) => Failure::silent(code),
+            Exit::Stopped(reason) => Failure::new(
+                LOST,
+                format!(
+                    "lost the claim on job {id}: {}; the command was stopped",
+                    describe_loss(reason)
+                ),
+            ),
+        })
+    }
+
+    async fn wait(&self, session: &Session) -> Result<Job> {
+        let queue = self.overrides.queue(session, &self.name)?;
+        if self.only_try || self.options.never_waits() {
+            let none = || {
+                Failure::new(
+                    NOT_OBTAINED,
+                    format!("queue {:?} has no available job", self.name),
+                )
+            };
+            return queue.try_pop().await?.ok_or_else(none);
+        }
+        let none = format!("queue {:?} had no available job", self.name);
+        within(self.options.timeout, queue.pop(), &none).await
+    }
+}
+
+/// Prints the payload and acknowledges the job.
+async fn print(job: Job) -> Result<()> {
+    if let Err(failure) = output::print([&job.payload()[..], b"\n"].concat()) {
+        job.release().await?;
+        return Err(failure);
+    }
+    job.ack().await?;
+    Ok(())
+}
+
+async fn acknowledge(context: &Context, job: Job, reporter: Reporter) -> Result<()> {
+    let id = job.id().to_string();
+    let Ok(acked) = timeout(context.flags.command_timeout, job.ack()).await else {
+        return Err(Failure::error(format!(
+            "job {id} completed, but the acknowledgement timed out: the job may be redelivered"
+        )));
+    };
+    acked.map_err(|error| {
+        let failure = Failure::from(error);
+        let text = format!(
+            "job {id} completed, but the acknowledgement failed: {}",
+            failure.text
+        );
+        Failure::new(failure.code, text)
+    })?;
+    reporter.report(format_args!("job {id} {COMPLETED}"));
+    Ok(())
+}

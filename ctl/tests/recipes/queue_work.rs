@@ -1,0 +1,109 @@
+//! `batonctl queue work`, and what `queue pop` counts as an attempt.
+
+use rustix::process::Signal;
+
+use crate::support::Server;
+use crate::support::background::{Background, wait_for_exit};
+
+/// Prints the attempt number of the next job.
+const PRINT_ATTEMPT: &str = "queue pop q -q -- printenv BATON_JOB_ATTEMPT";
+
+async fn with_jobs(jobs: &[&str]) -> Server {
+    let server = Server::start().await;
+    for job in jobs {
+        server.ok(&format!("queue push q {job}")).await;
+    }
+    server
+}
+
+#[tokio::test]
+async fn jobs_run_concurrently() {
+    let server = with_jobs(&["a", "b"]).await;
+    let script = "echo $(cat); exec sleep 600";
+    let mut worker =
+        Background::with_script(&server.address, "queue work q --concurrency=2", script);
+    let mut started = [worker.line().await, worker.line().await];
+    started.sort();
+    assert_eq!(started, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn a_failing_job_backs_off_while_the_next_one_runs() {
+    let server = with_jobs(&["bad", "good"]).await;
+    let script = "job=$(cat); echo $job; [ $job = good ]";
+    let mut worker = Background::with_script(&server.address, "queue work q --retry-in=1h", script);
+    assert_eq!([worker.line().await, worker.line().await], ["bad", "good"]);
+}
+
+#[tokio::test]
+async fn a_command_that_ends_within_the_grace_period_is_acknowledged_and_no_other_starts() {
+    let server = with_jobs(&["a", "b"]).await;
+    let script = "trap 'exit 0' USR1; echo $$; while :; do sleep 0.05; done";
+    let mut worker = Background::with_script(&server.address, "queue work q --grace=1h", script);
+    let command = worker.read_pid().await;
+    worker.signal(Signal::TERM);
+    worker.wait_for_stderr("shutting down").await;
+    rustix::process::kill_process(command, Signal::USR1).unwrap();
+    worker.exits_with(0).await;
+    assert_eq!(server.ok("queue pop q --try").await.out, "b\n");
+}
+
+#[tokio::test]
+async fn a_job_that_is_interrupted_by_a_shutdown_is_not_an_attempt() {
+    let server = with_jobs(&["a"]).await;
+    for (line, signals, code) in [
+        ("queue work q --grace=0", 1, 0),
+        ("queue work q --grace=1h", 2, 0),
+        ("queue pop q", 1, 143),
+    ] {
+        let mut worker = Background::with_script(&server.address, line, "echo $$; exec sleep 600");
+        worker.read_pid().await;
+        worker.signal(Signal::TERM);
+        if signals == 2 {
+            worker.wait_for_stderr("shutting down").await;
+            worker.signal(Signal::TERM);
+        }
+        worker.exits_with(code).await;
+    }
+    assert_eq!(server.ok(PRINT_ATTEMPT).await.out, "1\n");
+}
+
+#[tokio::test]
+async fn a_failing_command_is_an_attempt_without_any_option() {
+    let server = with_jobs(&["a"]).await;
+    server.ok("queue policy q --attempts=1").await;
+    server.ctl("queue pop q -- false").await;
+    assert!(server.ok("queue dead q").await.out.contains("exit code 1"));
+}
+
+#[tokio::test]
+async fn cancelling_a_job_stops_its_command() {
+    let server = Server::start().await;
+    let id = server.ok("queue push q a").await.out;
+    let mut worker =
+        Background::with_script(&server.address, "queue work q", "echo $$; exec sleep 600");
+    let command = worker.read_pid().await;
+    server.ok(&format!("queue cancel q {}", id.trim())).await;
+    wait_for_exit(command).await;
+}
+
+#[tokio::test]
+async fn a_worker_opens_a_new_session_when_it_loses_its_own() {
+    let server = Server::start().await;
+    let mut worker = Background::with_script(&server.address, "queue work q", "echo $(cat)");
+    worker.wait_for_stderr("waiting for jobs").await;
+    let leases = server.ok("lease list").await.out;
+    let lease = leases.lines().last().unwrap();
+    server.ok(&format!("lease revoke {lease}")).await;
+    worker.wait_for_stderr("reconnecting").await;
+    server.ok("queue push q a").await;
+    assert_eq!(worker.line().await, "a");
+}
+
+#[tokio::test]
+async fn a_missing_program_is_refused_before_any_job_is_claimed() {
+    let server = with_jobs(&["a"]).await;
+    let output = server.ctl("queue work q -- no-such-program").await;
+    assert!(output.err.contains("not found"), "{output}");
+    assert_eq!(server.ok(PRINT_ATTEMPT).await.out, "1\n");
+}
