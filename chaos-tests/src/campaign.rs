@@ -18,7 +18,7 @@ use crate::workload::members::NO_STRICT_RECONFIG;
 /// Returns the runs of the quick campaign, each of which targets a different guarantee.
 pub fn quick(seed: u64) -> Vec<Plan> {
     use Workload::{
-        Append, Barrier, Election, Lease, Lock, Maintenance, Members, Queue, Quota, Recipes,
+        Append, Barrier, Election, Jobs, Lease, Lock, Maintenance, Members, Queue, Quota, Recipes,
         Register, Roles, Watch as Watching,
     };
     let runs = [
@@ -101,7 +101,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
         Scenario {
             name: "power-fails-everywhere",
             members: 3,
-            workloads: &[Register, Queue],
+            workloads: &[Register, Queue, Jobs],
             faults: vec![
                 Fault::PowerCut { target: All },
                 Fault::PowerCut { target: Leader },
@@ -539,6 +539,10 @@ pub fn with_gates(mut plan: Plan) -> Plan {
             Workload::Recipes => {
                 gate("sharing/holds", 10);
                 gate("jobs/pushed", 2);
+            }
+            Workload::Jobs => {
+                gate("policies/claims", 3);
+                gate("policies/ticks", 2);
             }
             Workload::Bulk => {
                 gate("store/large writes", 3);

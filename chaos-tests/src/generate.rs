@@ -182,6 +182,9 @@ fn workloads(spec: &PlanSpec, rng: &mut SmallRng) -> Vec<Load> {
         if rng.random_range(0..12) == 0 {
             drawn.push(Workload::Overload);
         }
+        if drawn.contains(&Workload::Queue) {
+            drawn.push(Workload::Jobs);
+        }
         drawn.push(Workload::Register);
         drawn.sort();
         drawn

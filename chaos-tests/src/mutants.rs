@@ -40,7 +40,8 @@ pub enum Mode {
 }
 
 use Workload::{
-    Election, Lease, Lock, Maintenance, Members, Neighbour, Quota, Recipes, Register, Roles, Watch,
+    Election, Jobs, Lease, Lock, Maintenance, Members, Neighbour, Quota, Recipes, Register, Roles,
+    Watch,
 };
 
 const LEADER: Target = Target::Leader;
@@ -193,6 +194,12 @@ trials! {
     "session-unrenewed": Simulation, 1 members, [Recipes], caught by ["sharing"] in 20 runs;
     "group-free": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs starting with 1;
     "lost-unsaid": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs;
+    "attempts-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
+    "pause-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
+    "concurrency-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
+    "cancel-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
+    "tick-repeated": Simulation, 3 members, [Jobs], caught by ["policies"] in 4 runs
+        under sequential(vec![(1500, Fault::Kill { target: LEADER })]);
     "quota-ignored": Simulation, 1 members, [Quota], caught by ["quotas"] in 2 runs;
     "quota-leaks": Simulation, 1 members, [Quota], caught by ["quotas"] in 2 runs;
     "members-overtaken": Simulation, 5 members, [Members], caught by ["members"] in 4 runs starting with 1;

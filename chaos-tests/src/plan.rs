@@ -161,6 +161,8 @@ pub enum Workload {
     Neighbour,
     /// Tenants that keep running into quotas on key prefixes and on a queue.
     Quota,
+    /// Queue policies, pausing, cancellation and schedules, through `baton.v1`.
+    Jobs,
 }
 
 /// A scheduled fault.

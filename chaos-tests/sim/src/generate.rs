@@ -100,6 +100,9 @@ fn workloads(rng: &mut SmallRng) -> Vec<Load> {
     let mut drawn = DRAWN.to_vec();
     drawn.shuffle(rng);
     drawn.truncate(rng.random_range(1..=3));
+    if drawn.contains(&Workload::Queue) {
+        drawn.push(Workload::Jobs);
+    }
     // Always include registers, on which all revision checks rely.
     drawn.push(Workload::Register);
     drawn.sort();

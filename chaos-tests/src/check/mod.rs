@@ -113,6 +113,9 @@ const OTHERS: &[(&str, Judge)] = &[
     (recipes::jobs::CHECKER, |history, _| {
         recipes::jobs::judge(history)
     }),
+    (recipes::policies::CHECKER, |history, _| {
+        recipes::policies::judge(history)
+    }),
     (recipes::guarding::CHECKER, |history, _| {
         recipes::guarding::judge(history)
     }),

@@ -427,6 +427,8 @@ pub enum RecipeEvent {
     },
     /// The queue was empty.
     Drained,
+    /// The client cancelled the job with this ID.
+    Cancelled(String),
 }
 
 /// The mode of a hold.

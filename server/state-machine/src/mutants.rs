@@ -136,6 +136,8 @@ mutants! {
     PauseIgnored = "pause-ignored",
     /// Queue steps ignore the concurrency limit of a queue's policy. More jobs run at once than it allows.
     ConcurrencyIgnored = "concurrency-ignored",
+    /// CancelJobs reports a job as cancelled, but does not delete it. A worker then completes a cancelled job.
+    CancelIgnored = "cancel-ignored",
     /// A membership change is based on a stale membership. Of two concurrent changes, the second undoes the first.
     MembersOvertaken = "members-overtaken",
     /// A removed member is neither notified nor rejected. It keeps voting and serving.

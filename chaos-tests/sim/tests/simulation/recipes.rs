@@ -34,6 +34,17 @@ fn recipes_keep_their_promises_while_leaders_die_and_are_cut_off() {
 }
 
 #[test]
+fn queue_policies_and_schedules_hold_while_leaders_die_and_are_cut_off() {
+    let target = Target::Leader;
+    let faults = vec![
+        (1500, Fault::Isolate { target }),
+        (500, Fault::Kill { target }),
+    ];
+    let verdict = run(1, Workload::Jobs, 6000, faults).verdict;
+    assert_eq!(verdict.outcome, Outcome::Valid, "{verdict:#?}");
+}
+
+#[test]
 fn every_way_in_which_recipes_are_misused_is_noticed() {
     let mut missing = vec![
         "permits that were out",

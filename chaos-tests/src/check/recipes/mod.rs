@@ -5,6 +5,7 @@ pub mod following;
 pub mod guarding;
 pub mod jobs;
 pub mod pace;
+pub mod policies;
 pub mod sharing;
 
 use std::collections::BTreeMap;

@@ -10,6 +10,7 @@ mod counting;
 mod following;
 mod guarding;
 mod jobs;
+pub mod managed;
 mod pace;
 mod presence;
 mod process;
@@ -57,14 +58,8 @@ pub async fn run(context: Context, clients: u32, carelessly: bool) {
     let guarded = Arc::new(OnceLock::new());
     let part = |number| Actor {
         guarded: guarded.clone(),
-        rng: context.rng(&format!("{RECIPES}/{number}")),
-        context: context.clone(),
         carelessly,
-        number,
-        serial: 0,
-        steps: 0,
-        client: 0,
-        by_call: false,
+        ..Actor::new(&context, number)
     };
     let parts = (0..clients).map(|number| part(number).run());
     let parts: JoinSet<()> = parts.collect();
@@ -73,6 +68,22 @@ pub async fn run(context: Context, clients: u32, carelessly: bool) {
     }
     parts.join_all().await;
     part(clients).finish().await;
+}
+
+/// Exercises queue policies, management and schedules until the load ends.
+pub async fn run_managed(context: Context, clients: u32) {
+    // Request IDs contain the number, so it must differ from those of `run`.
+    let actor = |number| Actor {
+        by_call: true,
+        is_managed: true,
+        ..Actor::new(&context, 1000 + number)
+    };
+    let mut operator = actor(clients);
+    if operator.set_up_queues().await {
+        let actors: JoinSet<()> = (0..clients).map(|number| actor(number).run()).collect();
+        actors.join_all().await;
+    }
+    operator.delete_schedule().await;
 }
 
 struct Actor {
@@ -88,6 +99,8 @@ struct Actor {
     guarded: Arc<OnceLock<()>>,
     /// Whether this step uses the server-side recipes.
     by_call: bool,
+    /// Whether the actor belongs to [`run_managed`].
+    is_managed: bool,
 }
 
 /// A process and its session.
@@ -98,6 +111,21 @@ struct Incarnation {
 }
 
 impl Actor {
+    fn new(context: &Context, number: u32) -> Self {
+        Self {
+            guarded: Arc::default(),
+            rng: context.rng(&format!("{RECIPES}/{number}")),
+            context: context.clone(),
+            carelessly: false,
+            number,
+            serial: 0,
+            steps: 0,
+            client: 0,
+            by_call: false,
+            is_managed: false,
+        }
+    }
+
     async fn run(mut self) {
         while !self.context.stopped() {
             let Some(life) = self.begin().await else {
@@ -109,7 +137,10 @@ impl Actor {
                 if self.context.stopped() || is_over {
                     break;
                 }
-                self.step(&life).await;
+                match self.is_managed {
+                    true => self.managed_step(&life).await,
+                    false => self.step(&life).await,
+                }
                 self.context.rest(&mut self.rng).await;
             }
             self.end(life).await;

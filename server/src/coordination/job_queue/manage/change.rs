@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::local::Local;
+use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::coordination::dedup::{after_partial_effect, part, with_note};
 use crate::coordination::job_queue::Queue;
@@ -26,6 +27,10 @@ pub(crate) async fn cancel(
     caller: &Caller,
     request: pb::CancelJobsRequest,
 ) -> Result<pb::CancelJobsResponse, RpcError> {
+    if planted(Mutant::CancelIgnored) {
+        let (cancelled, skipped) = (u32::from(!request.ids.is_empty()), Vec::new());
+        return Ok(pb::CancelJobsResponse { cancelled, skipped });
+    }
     let queue = Queue::new(request.queue)?;
     let (cancelled, skipped) =
         by_id(coordinator, caller, queue, Action::Cancel, request.ids).await?;
