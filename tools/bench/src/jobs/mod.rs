@@ -1,4 +1,4 @@
-//! The `jobs` command: a stress test that kills workers at random, then checks that every job was acknowledged exactly
+//! The `jobs` command: a stress test that kills workers, and optionally leaders, then checks that every job was acknowledged exactly
 //! once and in the order of its group.
 
 mod check;
@@ -53,6 +53,9 @@ pub struct Options {
     /// Mean interval between worker kills, in milliseconds.
     #[arg(long, default_value_t = 500)]
     kill_every: u64,
+    /// Interval between kills of the Raft leader, in seconds. The member is restarted at once. Default: never.
+    #[arg(long)]
+    kill_leader_every: Option<u64>,
 }
 
 fn random_below(end: u64) -> u64 {
@@ -64,14 +67,13 @@ pub async fn run(options: &Options) -> Result<()> {
     let program = target::batond(options.server.as_deref())?
         .flag("--auto-compaction-mode=periodic")
         .flag("--auto-compaction-retention=1m");
-    let cluster = Target::start(&program, options.members).await?;
+    let mut cluster = Target::start(&program, options.members).await?;
     let client = Client::new(cluster.urls())?;
     let session = Session::builder(&client).ttl(TIMEOUT).open().await?;
     let queue = session.queue(QUEUE)?;
     let plan = Plan::new(options.jobs, options.groups);
 
-    let mut progress = Progress::new("pushed", &cluster)?;
-    push(&queue, &plan, &mut progress).await?;
+    push(&queue, &plan, &cluster).await?;
     if queue.len().await? != plan.count() as u64 {
         bail!("{} jobs are in the queue", queue.len().await?);
     }
@@ -79,7 +81,22 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut progress = Progress::new("done", &cluster)?;
     let mut workers = Workers::start(options, &cluster.urls())?;
     let (mut left, mut last_done) = (plan.count() as u64, Instant::now());
+    let (mut leader_kills, mut last_leader_kill) = (0, Instant::now());
     while left > 0 {
+        if options
+            .kill_leader_every
+            .is_some_and(|every| last_leader_kill.elapsed().as_secs() >= every)
+        {
+            // The row ends here, because the member's CPU time restarts at 0.
+            let count = plan.count() - usize::try_from(left)?;
+            progress.report_now(&cluster, count)?;
+            let leader = cluster.cluster.leader().await?;
+            let leader = &mut cluster.cluster.members[leader];
+            leader.kill();
+            leader.start()?;
+            progress.last.2 = cluster.usage()?;
+            (leader_kills, last_leader_kill) = (leader_kills + 1, Instant::now());
+        }
         tokio::time::sleep(Duration::from_millis(random_below(2 * options.kill_every))).await;
         workers.kill_one()?;
         // The request may time out on a busy machine.
@@ -91,10 +108,13 @@ pub async fn run(options: &Options) -> Result<()> {
         if last_done.elapsed() > TIMEOUT {
             bail!("no job completed for {TIMEOUT:?}; {left} jobs remain");
         }
-        progress.report(plan.count() - usize::try_from(left)?)?;
+        progress.report(&cluster, plan.count() - usize::try_from(left)?)?;
     }
-    progress.end(plan.count())?;
-    println!("{} workers were killed", workers.killed);
+    progress.end(&cluster, plan.count())?;
+    println!(
+        "{} workers and {leader_kills} leaders were killed",
+        workers.killed
+    );
     drop(workers);
     check::all(&client, &plan).await?;
     check::nothing_is_left(&client, QUEUE).await?;
@@ -105,7 +125,8 @@ pub async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-async fn push(queue: &Queue, plan: &Plan, progress: &mut Progress<'_>) -> Result<()> {
+async fn push(queue: &Queue, plan: &Plan, cluster: &Target) -> Result<()> {
+    let mut progress = Progress::new("pushed", cluster)?;
     let mut pushing = tokio::task::JoinSet::new();
     let (counts, mut pushed) = tokio::sync::mpsc::unbounded_channel();
     for pusher in 0..PUSHERS {
@@ -132,12 +153,12 @@ async fn push(queue: &Queue, plan: &Plan, progress: &mut Progress<'_>) -> Result
     let mut all = 0;
     while let Some(count) = pushed.recv().await {
         all += count;
-        progress.report(all)?;
+        progress.report(cluster, all)?;
     }
     while let Some(ended) = pushing.join_next().await {
         ended??;
     }
-    progress.end(all)
+    progress.end(cluster, all)
 }
 
 /// Worker processes, killed on drop.
@@ -199,33 +220,31 @@ impl Drop for Workers {
 }
 
 /// Prints throughput and server CPU per job. Neither should depend on the length of the queue.
-struct Progress<'a> {
+struct Progress {
     what: &'static str,
-    cluster: &'a Target,
     started: Instant,
     last: (Instant, usize, Usage),
 }
 
-impl<'a> Progress<'a> {
-    fn new(what: &'static str, cluster: &'a Target) -> Result<Self> {
+impl Progress {
+    fn new(what: &'static str, cluster: &Target) -> Result<Self> {
         Ok(Self {
             what,
-            cluster,
             started: Instant::now(),
             last: (Instant::now(), 0, cluster.usage()?),
         })
     }
 
     /// Prints a row if one is due.
-    fn report(&mut self, count: usize) -> Result<()> {
+    fn report(&mut self, cluster: &Target, count: usize) -> Result<()> {
         if self.last.0.elapsed() >= PROGRESS {
-            self.report_now(count)?;
+            self.report_now(cluster, count)?;
         }
         Ok(())
     }
 
-    fn report_now(&mut self, count: usize) -> Result<()> {
-        let now = self.cluster.usage().context("a server exited")?;
+    fn report_now(&mut self, cluster: &Target, count: usize) -> Result<()> {
+        let now = cluster.usage().context("a server exited")?;
         let (at, before, used) = &self.last;
         let more = count.saturating_sub(*before).max(1) as f64;
         println!(
@@ -239,8 +258,8 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    fn end(&mut self, count: usize) -> Result<()> {
-        self.report_now(count)?;
+    fn end(&mut self, cluster: &Target, count: usize) -> Result<()> {
+        self.report_now(cluster, count)?;
         let took = self.started.elapsed();
         let rate = count as f64 / took.as_secs_f64();
         println!("{count} {} in {took:.1?}: {rate:.0}/s", self.what);

@@ -1,14 +1,18 @@
 //! Baton's job queue, through the `baton.v1` API and through the Rust library.
 
-use anyhow::{Context, Result, bail};
+use std::convert::Infallible;
+
+use anyhow::{Context, Result, bail, ensure};
 use baton_proto::v1 as pb;
-use baton_proto::v1::{job, push_job_request};
-use baton_recipes::{Job, Queue, Session};
+use baton_proto::v1::{job, new_job, push_job_request};
+use baton_recipes::{ActiveJob, Job, Queue, Session};
+use tokio::sync::mpsc;
 
 use super::client::{Client, VISIBILITY_TIMEOUT};
 use crate::grpc::Connection;
 
 const QUEUE: &str = "jobs";
+const WAIT_MS: u32 = 10_000;
 
 /// A client of `baton.v1`.
 pub struct Calls {
@@ -25,94 +29,155 @@ impl Calls {
         });
         Ok(calls.collect())
     }
+
+    async fn next_jobs(
+        &mut self,
+        done: Vec<pb::DoneJob>,
+        most: usize,
+        wait_ms: u32,
+    ) -> Result<Vec<(String, pb::DoneJob)>> {
+        let request = pb::NextJobsRequest {
+            queue: QUEUE.to_owned(),
+            most: Some(most.try_into()?),
+            wait_ms,
+            time_limit_ms: u32::try_from(VISIBILITY_TIMEOUT.as_millis())?,
+            session: self.session,
+            acknowledge: done,
+            ..pb::NextJobsRequest::default()
+        };
+        let path = "/baton.v1.Baton/NextJobs";
+        let next: pb::NextJobsResponse = self.connection.call(path, &request).await?;
+        ensure!(
+            next.lost.is_empty(),
+            "the claims on {:?} were lost",
+            next.lost
+        );
+        self.session = next.session;
+        let split = |job: pb::Job| {
+            let Some(job::Content::Text(payload)) = job.content else {
+                bail!("job {} has no text payload", job.id);
+            };
+            let claim = pb::DoneJob {
+                id: job.id,
+                fencing_token: job.fencing_token,
+                results: Vec::new(),
+            };
+            Ok((payload, claim))
+        };
+        next.jobs.into_iter().map(split).collect()
+    }
 }
 
 impl Client for Calls {
-    type Job = pb::Job;
+    type Job = pb::DoneJob;
 
-    async fn add(&mut self, content: &str) -> Result<()> {
-        let request = pb::PushJobRequest {
-            queue: QUEUE.to_owned(),
-            content: Some(push_job_request::Content::Text(content.to_owned())),
-            ..pb::PushJobRequest::default()
+    async fn push(&mut self, payloads: &[String]) -> Result<()> {
+        if let [payload] = payloads {
+            let request = pb::PushJobRequest {
+                queue: QUEUE.to_owned(),
+                content: Some(push_job_request::Content::Text(payload.clone())),
+                ..pb::PushJobRequest::default()
+            };
+            let path = "/baton.v1.Baton/PushJob";
+            let _: pb::PushJobResponse = self.connection.call(path, &request).await?;
+            return Ok(());
+        }
+        let job = |payload: &String| pb::NewJob {
+            content: Some(new_job::Content::Text(payload.clone())),
+            ..pb::NewJob::default()
         };
-        let path = "/baton.v1.Baton/PushJob";
-        let _: pb::PushJobResponse = self.connection.call(path, &request).await?;
+        let request = pb::PushJobsRequest {
+            queue: QUEUE.to_owned(),
+            jobs: payloads.iter().map(job).collect(),
+            capacity: 0,
+        };
+        let path = "/baton.v1.Baton/PushJobs";
+        let _: pb::PushJobsResponse = self.connection.call(path, &request).await?;
         Ok(())
     }
 
-    async fn take(&mut self) -> Result<Option<(String, pb::Job)>> {
-        let request = pb::TakeJobsRequest {
-            queue: QUEUE.to_owned(),
-            time_limit_ms: u32::try_from(VISIBILITY_TIMEOUT.as_millis())?,
-            session: self.session,
-            ..pb::TakeJobsRequest::default()
-        };
-        let path = "/baton.v1.Baton/TakeJobs";
-        let mut taken: pb::TakeJobsResponse = self.connection.call(path, &request).await?;
-        self.session = taken.session;
-        let Some(mut taken) = taken.jobs.pop() else {
-            return Ok(None);
-        };
-        let Some(job::Content::Text(content)) = taken.content.take() else {
-            bail!("job {} has no text payload", taken.id);
-        };
-        Ok(Some((content, taken)))
+    async fn next(
+        &mut self,
+        done: Vec<Self::Job>,
+        most: usize,
+    ) -> Result<Vec<(String, Self::Job)>> {
+        self.next_jobs(done, most, 0).await
     }
 
-    async fn finish(&mut self, job: pb::Job) -> Result<()> {
-        let request = pb::AcknowledgeJobRequest {
-            queue: QUEUE.to_owned(),
-            id: job.id,
-            fencing_token: job.fencing_token,
-            ..pb::AcknowledgeJobRequest::default()
-        };
-        let path = "/baton.v1.Baton/AcknowledgeJob";
-        let _: pb::AcknowledgeJobResponse = self.connection.call(path, &request).await?;
-        Ok(())
+    async fn wait(&mut self) -> Result<Self::Job> {
+        let job = self.next_jobs(Vec::new(), 1, WAIT_MS).await?.pop();
+        Ok(job.context("no job was delivered to a waiting worker")?.1)
     }
 }
 
-/// A client of `baton-recipes`.
+/// A client of `baton-recipes`. Clones share the connection and the session.
+#[derive(Clone)]
 pub struct Library {
     queue: Queue,
     _session: Session,
 }
 
 impl Library {
+    pub async fn open(urls: &[String]) -> Result<Self> {
+        let client = baton_client::Client::new(urls)?;
+        let session = Session::open(&client, VISIBILITY_TIMEOUT).await?;
+        Ok(Self {
+            queue: session.queue(QUEUE)?,
+            _session: session,
+        })
+    }
+
     pub async fn open_many(urls: &[String], count: usize) -> Result<Vec<Self>> {
         let mut all = Vec::new();
         for _ in 0..count {
-            let client = baton_client::Client::new(urls)?;
-            let session = Session::open(&client, VISIBILITY_TIMEOUT).await?;
-            all.push(Self {
-                queue: session.queue(QUEUE)?,
-                _session: session,
-            });
+            all.push(Self::open(urls).await?);
         }
         Ok(all)
     }
+
+    /// Completes `jobs` jobs with the library's worker loop, and returns their payloads.
+    pub async fn work(&self, concurrency: usize, jobs: usize) -> Result<Vec<String>> {
+        let (sender, mut handled) = mpsc::unbounded_channel();
+        let handler = move |job: ActiveJob| {
+            let _ = sender.send(payload(&job));
+            async { Ok::<_, Infallible>(()) }
+        };
+        let mut payloads = Vec::new();
+        let all_handled = async {
+            while payloads.len() < jobs && handled.recv_many(&mut payloads, jobs).await > 0 {}
+        };
+        self.queue
+            .worker()
+            .concurrency(concurrency)
+            .run(handler, all_handled)
+            .await?;
+        let left = self.queue.len().await?;
+        ensure!(left == 0, "{left} jobs were not acknowledged");
+        Ok(payloads)
+    }
+}
+
+fn payload(job: &Job) -> String {
+    String::from_utf8_lossy(job.payload()).into_owned()
 }
 
 impl Client for Library {
     type Job = Job;
 
-    async fn add(&mut self, content: &str) -> Result<()> {
-        self.queue.push(content).await?;
+    async fn push(&mut self, payloads: &[String]) -> Result<()> {
+        self.queue
+            .push_all(payloads.iter().map(String::as_str))
+            .await?;
         Ok(())
     }
 
-    async fn take(&mut self) -> Result<Option<(String, Job)>> {
-        let Some(job) = self.queue.try_pop().await? else {
-            return Ok(None);
-        };
-        let content = String::from_utf8(job.payload().to_vec())
-            .context("a job's payload is not valid UTF-8")?;
-        Ok(Some((content, job)))
+    async fn next(&mut self, done: Vec<Job>, most: usize) -> Result<Vec<(String, Job)>> {
+        let (lost, jobs) = self.queue.ack_all_and_try_pop(done, most).await?;
+        ensure!(lost.is_empty(), "the claims on {lost:?} were lost");
+        Ok(jobs.into_iter().map(|job| (payload(&job), job)).collect())
     }
 
-    async fn finish(&mut self, job: Job) -> Result<()> {
-        job.ack().await?;
-        Ok(())
+    async fn wait(&mut self) -> Result<Job> {
+        Ok(self.queue.pop().await?)
     }
 }

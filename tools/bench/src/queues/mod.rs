@@ -5,25 +5,23 @@
 
 mod baton;
 mod client;
+mod phases;
 mod postgres;
 mod process;
 mod redis;
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use tokio::task::JoinSet;
 
 use crate::host;
 use crate::report;
 use crate::stats::median;
 use crate::target::{self, Target};
-use crate::usage::tree_cpu_micros;
-use client::Client;
+use client::{BATCH, Client};
+use phases::{Cost, measure};
 
 /// Delimit the generated section of the Markdown page.
 const MARKERS: [&str; 2] = ["<!-- queues -->", "<!-- end of queues -->"];
@@ -37,9 +35,13 @@ pub struct Options {
     /// Runs only these queues, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Kind>,
+    /// Number of jobs that are pushed and completed one per call.
     #[arg(long, default_value_t = 20_000)]
     jobs: usize,
-    /// Number of workers. Each has its own connection and claims and acknowledges one job at a time.
+    /// Number of jobs that are pushed and completed 50 per call.
+    #[arg(long, default_value_t = 100_000)]
+    batched_jobs: usize,
+    /// Number of workers, each with its own connection.
     #[arg(long, default_value_t = 64)]
     workers: usize,
     /// Number of rounds. In each round every queue processes all jobs on new servers.
@@ -60,53 +62,83 @@ enum Kind {
     Library1,
     /// Baton's Rust library, three members.
     Library3,
+    /// The Rust library's worker loop, which runs all workers over one connection. One member.
+    Worker1,
+    /// The Rust library's worker loop, three members.
+    Worker3,
     Redis,
     Postgres,
 }
 
-/// Throughput and CPU cost of one phase.
-#[derive(Clone, Copy)]
-struct Cost {
-    per_second: f64,
-    /// CPU time of all server processes per job.
-    cpu_micros: f64,
+/// The results of one round.
+struct Round {
+    pushed: Cost,
+    completed: Cost,
+    /// Not measured for the worker loop.
+    extra: Option<Extra>,
 }
+
+/// The results for batches and for an idle worker.
+struct Extra {
+    batched: Cost,
+    /// Median and 99th percentile.
+    wake_up_micros: [f64; 2],
+}
+
+/// The figure that a column shows of a round, if the round has it.
+type Figure = fn(&Round) -> Option<f64>;
+
+const COLUMNS: [(&str, Figure); 6] = [
+    ("Pushed/s", |round| Some(round.pushed.per_second)),
+    ("Completed/s", |round| Some(round.completed.per_second)),
+    ("CPU per job, µs", |round| Some(round.completed.cpu_micros)),
+    ("Completed/s in batches", |round| {
+        Some(round.extra.as_ref()?.batched.per_second)
+    }),
+    ("Wake-up p50, ms", |round| {
+        Some(round.extra.as_ref()?.wake_up_micros[0] / 1000.0)
+    }),
+    ("p99, ms", |round| {
+        Some(round.extra.as_ref()?.wake_up_micros[1] / 1000.0)
+    }),
+];
 
 /// Runs the same work on each queue and prints a table. Fails if a job is lost or delivered twice.
 pub async fn run(options: &Options) -> Result<()> {
     let machine = host::describe();
     let all = Kind::value_variants().iter().copied();
-    let chosen: Vec<Kind> = all
+    let mut results: Vec<(Kind, Vec<Round>)> = all
         .filter(|kind| options.only.is_empty() || options.only.contains(kind))
+        .map(|kind| (kind, Vec::new()))
         .collect();
-    let mut costs: Vec<Vec<[Cost; 2]>> = vec![Vec::new(); chosen.len()];
     for _ in 0..options.rounds {
-        for (kind, costs) in chosen.iter().zip(&mut costs) {
-            let [added, done] = kind.round(options).await?;
+        for (kind, rounds) in &mut results {
+            let round = kind.round(options).await?;
             println!(
-                "{:<48} {:>7.0} added/s {:>6.0} us CPU {:>7.0} done/s {:>6.0} us CPU",
+                "{:<48} {:>7.0} pushed/s {:>6.0} us CPU {:>7.0} completed/s {:>6.0} us CPU",
                 kind.name()?,
-                added.per_second,
-                added.cpu_micros,
-                done.per_second,
-                done.cpu_micros,
+                round.pushed.per_second,
+                round.pushed.cpu_micros,
+                round.completed.per_second,
+                round.completed.cpu_micros,
             );
-            costs.push([added, done]);
+            rounds.push(round);
         }
     }
     let mut text = format!(
-        "{} jobs, {} workers, {machine}\n\n\
-         | | Added, per second | CPU, µs | Done, per second | CPU, µs |\n| --- | ---: | ---: | ---: | ---: |\n",
-        options.jobs, options.workers,
+        "{} jobs, {} workers, median of {} rounds, {machine}\n\n| | {} |\n| --- |{}\n",
+        options.jobs,
+        options.workers,
+        options.rounds,
+        COLUMNS.map(|(title, _)| title).join(" | "),
+        " ---: |".repeat(COLUMNS.len()),
     );
-    for (kind, rounds) in chosen.iter().zip(&costs) {
-        let _ = write!(text, "| {} |", kind.name()?);
-        for step in [0, 1] {
-            let median = |of: fn(&Cost) -> f64| median(rounds.iter().map(|round| of(&round[step])));
-            let (rate, cpu) = (median(|it| it.per_second), median(|it| it.cpu_micros));
-            let _ = write!(text, " {} | {cpu:.0} |", report::digits(rate));
-        }
-        text.push('\n');
+    for (kind, rounds) in &results {
+        let cells = COLUMNS.map(|(_, figure)| {
+            let figures: Option<Vec<f64>> = rounds.iter().map(figure).collect();
+            figures.map_or_else(String::new, |figures| report::digits(median(figures)))
+        });
+        let _ = writeln!(text, "| {} | {} |", kind.name()?, cells.join(" | "));
     }
     println!("\n{text}");
     match &options.page {
@@ -122,96 +154,93 @@ impl Kind {
             Self::Calls3 => "Baton, three members".to_owned(),
             Self::Library1 => "Baton, one member, Rust library".to_owned(),
             Self::Library3 => "Baton, three members, Rust library".to_owned(),
+            Self::Worker1 => "Baton, one member, Rust worker loop".to_owned(),
+            Self::Worker3 => "Baton, three members, Rust worker loop".to_owned(),
             Self::Redis => redis::version()?,
             Self::Postgres => postgres::version()?,
         })
     }
 
-    async fn round(self, options: &Options) -> Result<[Cost; 2]> {
+    async fn round(self, options: &Options) -> Result<Round> {
+        let count = options.workers;
+        // One more for the idle worker of the wake-up phase.
+        let connections = count + 1;
+        let start = async |members| {
+            Target::start(&target::batond(options.server.as_deref())?, members).await
+        };
         let members = match self {
-            Self::Calls3 | Self::Library3 => 3,
+            Self::Calls3 | Self::Library3 | Self::Worker3 => 3,
             _ => 1,
         };
-        let count = options.workers;
         match self {
             Self::Calls1 | Self::Calls3 => {
-                let cluster =
-                    Target::start(&target::batond(options.server.as_deref())?, members).await?;
-                let clients = baton::Calls::open_many(&cluster.urls(), count).await?;
-                do_all(clients, &cluster.pids(), options.jobs).await
+                let cluster = start(members).await?;
+                let clients = baton::Calls::open_many(&cluster.urls(), connections).await?;
+                all_phases(clients, &cluster.pids(), options).await
             }
             Self::Library1 | Self::Library3 => {
-                let cluster =
-                    Target::start(&target::batond(options.server.as_deref())?, members).await?;
-                let clients = baton::Library::open_many(&cluster.urls(), count).await?;
-                do_all(clients, &cluster.pids(), options.jobs).await
+                let cluster = start(members).await?;
+                let clients = baton::Library::open_many(&cluster.urls(), connections).await?;
+                all_phases(clients, &cluster.pids(), options).await
+            }
+            Self::Worker1 | Self::Worker3 => {
+                let cluster = start(members).await?;
+                let (servers, jobs) = (cluster.pids(), options.jobs);
+                let client = baton::Library::open(&cluster.urls()).await?;
+                let pushing = phases::push(vec![client.clone(); count], jobs, 1);
+                let (pushed, _) = measure(&servers, jobs, pushing).await?;
+                let (completed, payloads) =
+                    measure(&servers, jobs, client.work(count, jobs)).await?;
+                phases::check(jobs, &payloads)?;
+                Ok(Round {
+                    pushed,
+                    completed,
+                    extra: None,
+                })
             }
             Self::Redis => {
                 let server = redis::start().await?;
-                let clients = redis::Redis::open_many(&server, count).await?;
-                do_all(clients, &[server.pid()], options.jobs).await
+                let clients = redis::Redis::open_many(&server, connections).await?;
+                all_phases(clients, &[server.pid()], options).await
             }
             Self::Postgres => {
-                let server = postgres::start(count).await?;
-                let clients = postgres::Postgres::open_many(&server, count).await?;
-                do_all(clients, &[server.pid()], options.jobs).await
+                let server = postgres::start(connections).await?;
+                let clients = postgres::Postgres::open_many(&server, connections).await?;
+                all_phases(clients, &[server.pid()], options).await
             }
         }
     }
 }
 
-/// Returns a unique payload of 100 bytes.
-fn content(job: usize) -> String {
-    format!("{job:0100}")
-}
-
-/// Pushes all jobs, then drains the queue. Returns the cost of both phases.
-async fn do_all<C: Client>(clients: Vec<C>, servers: &[u32], jobs: usize) -> Result<[Cost; 2]> {
-    let count = clients.len();
-    let adding = clients
-        .into_iter()
-        .enumerate()
-        .map(|(at, mut client)| async move {
-            for job in (at..jobs).step_by(count) {
-                client.add(&content(job)).await?;
-            }
-            Ok(client)
-        });
-    let (added, clients) = measure(servers, jobs, adding.collect()).await?;
-    let doing = clients.into_iter().map(|mut client| async move {
-        let mut done = Vec::new();
-        while let Some((content, job)) = client.take().await? {
-            client.finish(job).await?;
-            done.push(content);
-        }
-        Ok((client, done))
-    });
-    let (finished, all) = measure(servers, jobs, doing.collect()).await?;
-    let mut left: BTreeSet<String> = (0..jobs).map(content).collect();
-    for content in all.iter().flat_map(|(_, done)| done) {
-        if !left.remove(content) {
-            bail!("job {content} was completed twice, or never pushed");
-        }
-    }
-    match left.first() {
-        Some(lost) => bail!("{} jobs were lost, starting with {lost}", left.len()),
-        None => Ok([added, finished]),
-    }
-}
-
-async fn measure<T: Send + 'static>(
+/// Runs all phases. The last client takes part only in the wake-up phase.
+async fn all_phases<C: Client>(
+    mut clients: Vec<C>,
     servers: &[u32],
-    jobs: usize,
-    mut work: JoinSet<Result<T>>,
-) -> Result<(Cost, Vec<T>)> {
-    let (before, started) = (tree_cpu_micros(servers)?, Instant::now());
-    let mut results = Vec::new();
-    while let Some(ended) = work.join_next().await {
-        results.push(ended?.context("a client failed")?);
-    }
-    let cost = Cost {
-        per_second: jobs as f64 / started.elapsed().as_secs_f64(),
-        cpu_micros: (tree_cpu_micros(servers)? - before) / jobs as f64,
+    options: &Options,
+) -> Result<Round> {
+    let (Some(mut worker), false) = (clients.pop(), clients.is_empty()) else {
+        bail!("--workers must be at least 1");
     };
-    Ok((cost, results))
+    let jobs = options.jobs;
+    let (pushed, clients) = measure(servers, jobs, phases::push(clients, jobs, 1)).await?;
+    let (completed, (clients, payloads)) =
+        measure(servers, jobs, phases::drain(clients, 1)).await?;
+    phases::check(jobs, &payloads)?;
+
+    let jobs = options.batched_jobs;
+    let clients = phases::push(clients, jobs, BATCH).await?;
+    let (batched, (mut clients, payloads)) =
+        measure(servers, jobs, phases::drain(clients, BATCH)).await?;
+    phases::check(jobs, &payloads)?;
+
+    let latencies = phases::wake_up(&mut clients[0], &mut worker).await?;
+    let wake_up_micros = [50.0, 99.0].map(|percent| latencies.percentile_micros(percent));
+    Ok(Round {
+        pushed,
+        completed,
+        extra: Some(Extra {
+            batched,
+            wake_up_micros,
+        }),
+    })
 }

@@ -1,15 +1,18 @@
 //! A job queue on PostgreSQL: one table, claimed with `SELECT ... FOR UPDATE SKIP LOCKED`.
 
+use std::future::poll_fn;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use tokio_postgres::{Config, NoTls, Statement};
+use tokio::sync::Notify;
+use tokio_postgres::{AsyncMessage, Config, NoTls, Row, Statement};
 
-use super::client::{Client, VISIBILITY_TIMEOUT};
+use super::client::{BATCH, Client, VISIBILITY_TIMEOUT};
 use super::process::{self, STARTS_WITHIN, Server};
 
 /// Debian installs each major version in a subdirectory of this one.
@@ -25,14 +28,31 @@ const TABLE: &str = "
         attempt int NOT NULL DEFAULT 0,
         content text NOT NULL
     )";
-const ADD: &str = "INSERT INTO jobs (content) VALUES ($1)";
-const TAKE: &str = "
-    UPDATE jobs SET free_at = clock_timestamp() + make_interval(secs => $1), attempt = attempt + 1
-    WHERE id = (
-        SELECT id FROM jobs WHERE free_at <= clock_timestamp() ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED
+const PUSH: &str = "INSERT INTO jobs (content) SELECT unnest($1::text[])";
+/// The table has no statistics yet, so without these settings the planner might scan it, or plan each call again.
+const SETTINGS: &str = "SET enable_seqscan = off; SET plan_cache_mode = force_generic_plan";
+/// Run only for the wake-up phase, because notifications serialize commits.
+const LISTEN: &str = "
+    CREATE FUNCTION announce() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NOTIFY jobs; RETURN NULL; END';
+    CREATE TRIGGER announce AFTER INSERT ON jobs EXECUTE FUNCTION announce();
+    LISTEN jobs";
+
+/// Returns the statement that acknowledges the claims `$1` and `$2` and claims up to `most` jobs. Each row, of which there is at
+/// least one, has the number of acknowledged jobs.
+fn next_statement(most: usize) -> String {
+    format!(
+        "WITH done AS (
+            DELETE FROM jobs WHERE id = ANY($1::bigint[]) AND attempt = ($2::int[])[array_position($1, id)] RETURNING id
+        ), claimed AS (
+            UPDATE jobs SET free_at = clock_timestamp() + make_interval(secs => $3), attempt = attempt + 1
+            WHERE id = ANY(ARRAY(
+                SELECT id FROM jobs WHERE free_at <= clock_timestamp() ORDER BY id LIMIT {most} FOR UPDATE SKIP LOCKED
+            ))
+            RETURNING id, attempt, content
+        )
+        SELECT count, id, attempt, content FROM (SELECT count(*) FROM done) AS acknowledged LEFT JOIN claimed ON true"
     )
-    RETURNING id, attempt, content";
-const FINISH: &str = "DELETE FROM jobs WHERE id = $1 AND attempt = $2";
+}
 
 /// Returns the `bin` directory of the newest installed version.
 fn programs() -> Result<PathBuf> {
@@ -106,7 +126,7 @@ pub async fn start(clients: usize) -> Result<Server> {
     .await?;
     // The server listens before it accepts logins.
     let started = Instant::now();
-    let first = loop {
+    let (first, _) = loop {
         match connect(&server).await {
             Err(_) if started.elapsed() < STARTS_WITHIN => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -118,31 +138,45 @@ pub async fn start(clients: usize) -> Result<Server> {
     Ok(server)
 }
 
-async fn connect(server: &Server) -> Result<tokio_postgres::Client> {
+/// Returns a connection, and the signal of its notifications.
+async fn connect(server: &Server) -> Result<(tokio_postgres::Client, Arc<Notify>)> {
     let socket = server.connect().await?;
-    let (client, driver) = Config::new().user(USER).connect_raw(socket, NoTls).await?;
-    tokio::spawn(driver);
-    Ok(client)
+    let (client, mut driver) = Config::new().user(USER).connect_raw(socket, NoTls).await?;
+    let pushed = Arc::new(Notify::new());
+    let notify = Arc::clone(&pushed);
+    tokio::spawn(async move {
+        while let Some(Ok(message)) = poll_fn(|context| driver.poll_message(context)).await {
+            if let AsyncMessage::Notification(_) = message {
+                notify.notify_one();
+            }
+        }
+    });
+    client.batch_execute(SETTINGS).await?;
+    Ok((client, pushed))
 }
 
 /// A connection and its prepared statements.
 pub struct Postgres {
     client: tokio_postgres::Client,
-    add: Statement,
-    take: Statement,
-    finish: Statement,
+    push: Statement,
+    next_one: Statement,
+    next_batch: Statement,
+    pushed: Arc<Notify>,
+    is_listening: bool,
 }
 
 impl Postgres {
     pub async fn open_many(server: &Server, count: usize) -> Result<Vec<Self>> {
         let mut all = Vec::new();
         for _ in 0..count {
-            let client = connect(server).await?;
+            let (client, pushed) = connect(server).await?;
             all.push(Self {
-                add: client.prepare(ADD).await?,
-                take: client.prepare(TAKE).await?,
-                finish: client.prepare(FINISH).await?,
+                push: client.prepare(PUSH).await?,
+                next_one: client.prepare(&next_statement(1)).await?,
+                next_batch: client.prepare(&next_statement(BATCH)).await?,
                 client,
+                pushed,
+                is_listening: false,
             });
         }
         Ok(all)
@@ -153,20 +187,49 @@ impl Client for Postgres {
     /// Row ID and attempt number.
     type Job = (i64, i32);
 
-    async fn add(&mut self, content: &str) -> Result<()> {
-        self.client.execute(&self.add, &[&content]).await?;
+    async fn push(&mut self, payloads: &[String]) -> Result<()> {
+        self.client.execute(&self.push, &[&payloads]).await?;
         Ok(())
     }
 
-    async fn take(&mut self) -> Result<Option<(String, Self::Job)>> {
+    async fn next(
+        &mut self,
+        done: Vec<Self::Job>,
+        most: usize,
+    ) -> Result<Vec<(String, Self::Job)>> {
+        let statement = if most == 1 {
+            &self.next_one
+        } else {
+            &self.next_batch
+        };
+        let (ids, attempts): (Vec<i64>, Vec<i32>) = done.into_iter().unzip();
         let timeout = VISIBILITY_TIMEOUT.as_secs_f64();
-        let row = self.client.query_opt(&self.take, &[&timeout]).await?;
-        Ok(row.map(|row| (row.get("content"), (row.get("id"), row.get("attempt")))))
+        let rows = self
+            .client
+            .query(statement, &[&ids, &attempts, &timeout])
+            .await?;
+        let acknowledged: i64 = rows.first().context("no row was returned")?.get("count");
+        ensure!(
+            usize::try_from(acknowledged)? == ids.len(),
+            "one of the claims on {ids:?} was lost"
+        );
+        let job = |row: &Row| {
+            let id = row.get::<_, Option<i64>>("id")?;
+            Some((row.get("content"), (id, row.get("attempt"))))
+        };
+        Ok(rows.iter().filter_map(job).collect())
     }
 
-    async fn finish(&mut self, (id, attempt): Self::Job) -> Result<()> {
-        let deleted = self.client.execute(&self.finish, &[&id, &attempt]).await?;
-        ensure!(deleted == 1, "job {id} was claimed by another worker");
-        Ok(())
+    async fn wait(&mut self) -> Result<Self::Job> {
+        if !self.is_listening {
+            self.client.batch_execute(LISTEN).await?;
+            self.is_listening = true;
+        }
+        loop {
+            if let Some((_, job)) = self.next(Vec::new(), 1).await?.pop() {
+                return Ok(job);
+            }
+            self.pushed.notified().await;
+        }
     }
 }

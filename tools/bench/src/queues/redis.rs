@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisConnectionInfo, cmd};
 
@@ -11,19 +11,23 @@ use super::client::{Client, VISIBILITY_TIMEOUT};
 use super::process::{self, Server};
 
 const PROGRAM: &str = "redis-server";
-/// Claims an expired job, or else the next available one. Returns the job and its new deadline.
-const TAKE: &str = "
+/// Acknowledges the claims in `ARGV[3..]`, and claims up to `ARGV[2]` jobs, expired ones first. A claim is a job and its
+/// deadline, which identifies the claim because each claim of a job has a later one.
+const NEXT: &str = "
+    for at = 3, #ARGV, 2 do
+        if redis.call('ZSCORE', KEYS[2], ARGV[at]) ~= ARGV[at + 1] then return redis.error_reply('a claim was lost') end
+        redis.call('ZREM', KEYS[2], ARGV[at])
+    end
     local time = redis.call('TIME')
     local now = time[1] * 1000 + math.floor(time[2] / 1000)
-    local job = redis.call('ZRANGE', KEYS[2], '-inf', now, 'BYSCORE', 'LIMIT', 0, 1)[1] or redis.call('LPOP', KEYS[1])
-    if not job then return {} end
-    local over = string.format('%d', now + ARGV[1])
-    redis.call('ZADD', KEYS[2], over, job)
-    return {job, over}";
-/// The deadline identifies the claim, because each claim of a job has a later one.
-const FINISH: &str = "
-    if redis.call('ZSCORE', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end
-    return redis.call('ZREM', KEYS[1], ARGV[1])";
+    local jobs = redis.call('ZRANGE', KEYS[2], '-inf', now, 'BYSCORE', 'LIMIT', 0, ARGV[2])
+    if #jobs == 0 then jobs = redis.call('LPOP', KEYS[1], ARGV[2]) or {} end
+    local deadline, claims = string.format('%d', now + ARGV[1]), {}
+    for at, job in ipairs(jobs) do
+        redis.call('ZADD', KEYS[2], deadline, job)
+        claims[at] = {job, deadline}
+    end
+    return claims";
 
 pub fn version() -> Result<String> {
     let text = process::version(Path::new(PROGRAM))?;
@@ -47,11 +51,10 @@ pub async fn start() -> Result<Server> {
     .await
 }
 
-/// A connection, and the SHA-1 digests of the loaded scripts.
+/// A connection, and the SHA-1 digest of the loaded script.
 pub struct Redis {
     connection: MultiplexedConnection,
-    take: String,
-    finish: String,
+    next: String,
 }
 
 impl Redis {
@@ -64,21 +67,12 @@ impl Redis {
             let (mut connection, driver) =
                 MultiplexedConnection::new_with_config(&info, socket, config).await?;
             tokio::spawn(driver);
-            let take = cmd("SCRIPT")
+            let next = cmd("SCRIPT")
                 .arg("LOAD")
-                .arg(TAKE)
+                .arg(NEXT)
                 .query_async(&mut connection)
                 .await?;
-            let finish = cmd("SCRIPT")
-                .arg("LOAD")
-                .arg(FINISH)
-                .query_async(&mut connection)
-                .await?;
-            all.push(Self {
-                connection,
-                take,
-                finish,
-            });
+            all.push(Self { connection, next });
         }
         Ok(all)
     }
@@ -86,28 +80,42 @@ impl Redis {
 
 impl Client for Redis {
     /// Payload and deadline.
-    type Job = [String; 2];
+    type Job = (String, String);
 
-    async fn add(&mut self, content: &str) -> Result<()> {
+    async fn push(&mut self, payloads: &[String]) -> Result<()> {
         let mut push = cmd("RPUSH");
-        push.arg("jobs").arg(content);
+        push.arg("jobs").arg(payloads);
         Ok(push.exec_async(&mut self.connection).await?)
     }
 
-    async fn take(&mut self) -> Result<Option<(String, Self::Job)>> {
+    async fn next(
+        &mut self,
+        done: Vec<Self::Job>,
+        most: usize,
+    ) -> Result<Vec<(String, Self::Job)>> {
         let timeout = VISIBILITY_TIMEOUT.as_millis().to_string();
-        let mut take = cmd("EVALSHA");
-        take.arg(&[self.take.as_str(), "2", "jobs", "taken", &timeout]);
-        let taken: Vec<String> = take.query_async(&mut self.connection).await?;
-        let taken = <[String; 2]>::try_from(taken).ok();
-        Ok(taken.map(|job| (job[0].clone(), job)))
+        let mut next = cmd("EVALSHA");
+        next.arg(&[self.next.as_str(), "2", "jobs", "claimed", &timeout])
+            .arg(most)
+            .arg(done);
+        let claims: Vec<Vec<String>> = next.query_async(&mut self.connection).await?;
+        let claims = claims
+            .into_iter()
+            .filter_map(|claim| <[String; 2]>::try_from(claim).ok());
+        Ok(claims
+            .map(|[payload, deadline]| (payload.clone(), (payload, deadline)))
+            .collect())
     }
 
-    async fn finish(&mut self, [content, deadline]: Self::Job) -> Result<()> {
-        let mut finish = cmd("EVALSHA");
-        finish.arg(&[self.finish.as_str(), "1", "taken", &content, &deadline]);
-        let removed: u64 = finish.query_async(&mut self.connection).await?;
-        ensure!(removed == 1, "job {content} was claimed by another worker");
-        Ok(())
+    /// A script cannot block, so the worker first waits with a move that leaves the list unchanged.
+    async fn wait(&mut self) -> Result<Self::Job> {
+        loop {
+            let mut wait = cmd("BLMOVE");
+            wait.arg(&["jobs", "jobs", "LEFT", "LEFT", "0"]);
+            wait.exec_async(&mut self.connection).await?;
+            if let Some((_, job)) = self.next(Vec::new(), 1).await?.pop() {
+                return Ok(job);
+            }
+        }
     }
 }
