@@ -8,6 +8,17 @@ release=566235e5bd3726beca4d047407d4a3db93882156
 # Pinned tools are installed here, so that later runs and other clones reuse them.
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/baton-ci
 
+# Files built from the last release with this compiler.
+# shellcheck disable=SC2034 # Used by the scripts that source this file.
+release_cache=$tools/release-$release-rust-$(rustc --version | cut -d ' ' -f 2)
+
+# keep FILE DESTINATION: copies a file into the cache. An interrupted run leaves no partial file behind.
+keep() {
+    mkdir -p "$(dirname "$2")"
+    cp "$1" "$2.$$"
+    mv "$2.$$" "$2"
+}
+
 # CI builds each crate once and never attaches a debugger.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none
 
