@@ -1,8 +1,8 @@
 //! How much of a [quota](crate::quotas) a key uses, and the error for a write that would exceed one.
 //!
-//! A job counts as one key, with the size of its payload's key and value. The other keys of a queue, such as claims and retry
-//! metadata, are free, and so are the session keys that the Rust library writes with each of them. Only a push therefore
-//! increases a queue's usage, and a full queue can always be drained.
+//! A job counts as one key, with the size of its payload's key and value. The other keys of a queue, such as claims, retry
+//! metadata and settings, are free, and so are the session keys that the Rust library writes with each of them. Only pushes and
+//! schedules therefore increase a queue's usage, and a full queue can always be paused and drained.
 //!
 //! These rules decide whether an entry takes effect, so changing them requires a new feature level. For that reason they do not
 //! reuse the recipes' own classification of keys.
@@ -30,7 +30,7 @@ impl Usage {
             Some(b"body") => key.len() - 1,
             Some(
                 b"item" | b"later" | b"dead" | b"group" | b"dedup" | b"claim" | b"attempt"
-                | b"line",
+                | b"line" | b"config",
             ) => return Self::default(),
             _ if is_session_key(key) => return Self::default(),
             _ => key.len(),
