@@ -101,12 +101,12 @@ impl Admission {
         }
     }
 
-    /// Checks that the index leaves a quarter of the memory limit free. Beyond the limit, every member would be killed, and again
-    /// after each restart.
+    /// Checks that the index leaves half of the memory limit free, because a member that installs a snapshot briefly holds two
+    /// indexes. Beyond the limit, every member would be killed, and again after each restart.
     fn check_memory(&self, state: &State) -> Result<(), NoSpace> {
         let (keys, history_bytes) = (state.key_count(), state.history_memory());
         let used = keys as u64 * KEY_MEMORY_BYTES + history_bytes;
-        let is_exceeded = |limit: &u64| used > limit / 4 * 3;
+        let is_exceeded = |limit: &u64| used > limit / 2;
         let Some(memory_limit_bytes) = memory::limit_bytes().filter(is_exceeded) else {
             return Ok(());
         };
@@ -116,7 +116,7 @@ impl Admission {
                 keys,
                 history_bytes,
                 memory_limit_bytes,
-                "refusing puts and pushes because keys and history fill three quarters of the memory limit: delete keys, \
+                "refusing puts and pushes because keys and history fill half of the memory limit: delete keys, \
                  drain queues, compact, or give the member more memory"
             );
         }

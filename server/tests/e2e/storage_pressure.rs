@@ -102,7 +102,7 @@ async fn history_is_compacted_before_it_exhausts_the_memory() {
 
 #[tokio::test]
 async fn live_keys_that_fill_the_memory_stop_puts_but_not_locks() {
-    let cluster = start(&["--memory-limit-bytes=3500"]).await;
+    let cluster = start(&["--memory-limit-bytes=5250"]).await;
     let client = cluster.members[0].client();
     for number in 0..11 {
         client.put(format!("k/{number}"), "").await.expect("a put");
