@@ -1355,7 +1355,7 @@ pub struct Schedule {
     /// paused or active. With only `queue`, `name` and `paused`, SetSchedule pauses or resumes an existing schedule.
     #[prost(bool, optional, tag = "10")]
     pub paused: ::core::option::Option<bool>,
-    /// Payload of each job. Default: empty.
+    /// Payload of each job. Default: empty. Maximum: 64 KiB. A job's `enqueued_ms` is the time of its tick.
     #[prost(oneof = "schedule::Content", tags = "5, 6")]
     pub content: ::core::option::Option<schedule::Content>,
 }
@@ -1445,7 +1445,7 @@ pub mod schedule {
             }
         }
     }
-    /// Payload of each job. Default: empty.
+    /// Payload of each job. Default: empty. Maximum: 64 KiB. A job's `enqueued_ms` is the time of its tick.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Content {
         #[prost(string, tag = "5")]
@@ -1483,7 +1483,7 @@ pub struct ListSchedulesRequest {
     /// Pagination cursor: `next` of the previous page. Empty for the first page.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// Maximum number of schedules to return. Default: 100. Maximum: 1000.
+    /// Maximum number of schedules to return. Default: 100. Maximum: 1000. A page may be shorter even if more follow.
     #[prost(uint32, tag = "3")]
     pub most: u32,
 }
@@ -1555,7 +1555,7 @@ pub mod schedule_run {
         Failed = 4,
         /// The tick started no run.
         Skipped = 5,
-        /// The job was cancelled or purged.
+        /// The job was cancelled or purged, or discarded after it was dead-lettered.
         Cancelled = 6,
     }
     impl Result {

@@ -415,7 +415,7 @@ impl RpcError {
             ),
             Self::QueueFull => (
                 ResourceExhausted,
-                "baton: the queue has no room for this: it may have no more jobs than the capacity that the request names",
+                "baton: the queue has no room for this: the push would exceed the capacity in the queue's policy or in the request",
             ),
             Self::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
             Self::NotForLearner => (

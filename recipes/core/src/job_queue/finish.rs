@@ -84,11 +84,14 @@ impl HeldJob {
         let reason = match (abandoned, &self.metadata.error) {
             (0, Some(error)) => error.clone(),
             _ => {
-                let who = match &*String::from_utf8_lossy(&last_worker()) {
-                    "" => String::new(),
-                    last => format!(", the last of them {last}"),
+                let what = match abandoned {
+                    1 => "abandoned by its worker".to_owned(),
+                    _ => format!("abandoned by {abandoned} workers in a row"),
                 };
-                format!("{abandoned} workers in a row died with it or lost their session{who}")
+                match &*String::from_utf8_lossy(&last_worker()) {
+                    "" => what,
+                    last => format!("{what} (last worker: {last})"),
+                }
             }
         };
         let metadata = self.metadata.failed(previous, &reason);
