@@ -21,7 +21,10 @@ pub(crate) async fn while_leader<F: Future<Output = ()>>(core: &Core, work: impl
         let deposed = leadership.wait_for(|now| (now.leader, now.term) != (member, term));
         tokio::select! {
             biased;
-            _ = deposed => {}
+            // Raft has stopped. The last value still names this member, so the loop would spin.
+            deposed = deposed => if deposed.is_err() {
+                return;
+            },
             () = running => {}
         }
     }
