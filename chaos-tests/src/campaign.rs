@@ -694,7 +694,7 @@ mod tests {
             .iter()
             .flat_map(|plan| plan.workloads.iter().map(|load| load.workload))
             .collect();
-        assert_eq!(loads.len(), 15);
+        assert_eq!(loads.len(), 16);
         assert!(!loads.contains(&Workload::Overload));
     }
 

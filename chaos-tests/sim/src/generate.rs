@@ -195,6 +195,6 @@ mod tests {
         assert_eq!(faults, kinds());
         let loads = plans.iter().flat_map(|plan| &plan.workloads);
         let loads: BTreeSet<Workload> = loads.map(|load| load.workload).collect();
-        assert_eq!(loads.len(), 13);
+        assert_eq!(loads.len(), 14);
     }
 }

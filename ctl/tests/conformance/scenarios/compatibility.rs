@@ -60,12 +60,9 @@ fn mask_ids(line: &str) -> String {
             _ => word.into(),
         },
     );
-    // The server appends the position in the batch to a job ID.
-    masked
-        .collect::<String>()
-        .replace("#-00 ", "# ")
-        .trim_end_matches("-00")
-        .into()
+    // The name in a job ID is opaque: a time, a random number and possibly the position in a batch.
+    let masked: String = masked.collect();
+    masked.replace("#-#-00000", "#").replace("#-#", "#")
 }
 
 scenarios! {

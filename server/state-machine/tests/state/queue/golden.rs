@@ -86,5 +86,5 @@ fn a_long_history_has_this_checksum() {
         world.count(Dir::Dead) > 0,
         "the history covers dead-lettering"
     );
-    assert_eq!(checksum, 3_481_862_543);
+    assert_eq!(checksum, 3_629_756_583);
 }
