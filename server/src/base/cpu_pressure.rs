@@ -13,11 +13,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Mean wait for a CPU per wakeup that the throttle aims for.
-const WAIT_TARGET: Duration = Duration::from_micros(250);
+const WAIT_TARGET: Duration = Duration::from_micros(125);
 /// Minimum period between two adjustments.
 const WINDOW: Duration = Duration::from_millis(20);
 /// Bounds on the factor by which one adjustment changes the throttle.
-const STEP: (f64, f64) = (0.9, 2.0);
+const STEP: (f64, f64) = (0.97, 2.0);
+/// The throttle when pressure begins. Starting lower would let the first locks wait while it ramps up.
+const THROTTLE_FIRST: f64 = 0.15;
 /// The lowest throttle other than 0.
 const THROTTLE_MIN: f64 = 1.0 / 128.0;
 /// A sample is forgotten after this time without bulk work.
@@ -64,7 +66,7 @@ fn adjust(throttle: f64, wait: Duration) -> f64 {
     let factor = wait.div_duration_f64(WAIT_TARGET).sqrt();
     match throttle * factor.clamp(STEP.0, STEP.1) {
         next if next >= THROTTLE_MIN => next.min(1.0),
-        _ if wait > WAIT_TARGET => THROTTLE_MIN,
+        _ if wait > WAIT_TARGET => THROTTLE_FIRST,
         _ => 0.0,
     }
 }
@@ -83,7 +85,7 @@ mod tests {
 
     /// Returns the throttle after many adjustments on a machine whose wait for a CPU is `wait_under` a throttle.
     fn settled(from: f64, wait_under: impl Fn(f64) -> Duration) -> f64 {
-        (0..100).fold(from, |throttle, _| adjust(throttle, wait_under(throttle)))
+        (0..400).fold(from, |throttle, _| adjust(throttle, wait_under(throttle)))
     }
 
     #[test]

@@ -68,7 +68,7 @@ const RESPONSE_BYTES: u64 = 256 << 20;
 const MEMORY_DIVISOR: u64 = 16;
 
 /// A pool is overloaded, and not merely busy, if a request has waited this long for a seat.
-const OVERLOADED_WAIT: Duration = Duration::from_millis(100);
+const OVERLOADED_WAIT: Duration = Duration::from_millis(20);
 /// Time for which a seat of an overloaded pool stays idle at [full throttle](cpu_pressure::throttle). It guarantees bulk work some
 /// throughput.
 const IDLE_SEAT: Duration = Duration::from_millis(200);
