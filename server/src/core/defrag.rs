@@ -25,9 +25,9 @@ impl Core {
         reclaimed.await?
     }
 
-    /// A merge in place tolerates any write rate, but it cannot be stopped, and a failed one keeps its output until the next
-    /// start. It therefore runs only if its largest possible output fits. A copy stops before the disk is full and leaves nothing
-    /// behind.
+    /// A merge in place always finishes, whatever the write rate, but it cannot be stopped, and a failed one keeps its output until
+    /// the next start. It therefore runs only if its largest possible output fits. A copy stops before the disk is full and leaves
+    /// nothing behind.
     async fn merge_or_copy(&self) -> io::Result<()> {
         // Rows are removed asynchronously, after the response, so wait for the flusher.
         let (_, generation) = self.shared.flusher.view().await?;

@@ -373,7 +373,7 @@ impl Acceptor {
         reach(Point::ForwardReceive).await;
         // The proposer only waited for its own store's backpressure. Wait for this member's too, or forwarded proposals
         // would starve the leader's own, including lease expiries.
-        self.core.propose_backpressure().await;
+        self.core.forward_backpressure(request.command.len()).await;
         let raft = &self.core.shared.raft;
         let settled = member.settled.read().await;
         if serial < *settled {

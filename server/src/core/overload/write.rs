@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command};
-use baton_recipes_core::priority::Priority;
+use baton_recipes_core::priority::{Priority, SMALL_BYTES};
 use futures_util::FutureExt;
 use tokio::time::{Instant, timeout};
 
@@ -155,6 +155,15 @@ impl Core {
             Ok(()) => Ok(permit),
             Err(_) => Err(overload.shed("state store", pool.priority, &caller.user)),
         }
+    }
+
+    /// Applies backpressure to a forwarded entry of `bytes`. The leader does not decode the entry, so it takes a large one for
+    /// bulk work, which must leave room for releases while the store is slow.
+    pub async fn forward_backpressure(&self, bytes: usize) {
+        if bytes > 2 * SMALL_BYTES {
+            self.flusher_room(Priority::Bulk).await;
+        }
+        self.propose_backpressure().await;
     }
 
     async fn flusher_room(&self, priority: Priority) {

@@ -7,13 +7,14 @@
 use std::time::Duration;
 
 use super::rewrite;
+use crate::base::memory;
 use crate::core::Core;
 use crate::storage::compactor::Compactor;
 
 /// Minimum unused space that justifies a defragmentation.
 const UNUSED_BYTES_MIN: u64 = 64 << 20;
 /// Larger stores are left to manual defragmentation: a merge takes about 10 s per gigabyte, and concurrent writes stay in memory
-/// until it ends.
+/// until it ends. Under a memory limit they eventually wait, so a small limit lowers this size.
 const MERGED_BYTES_MAX: u64 = 4 << 30;
 /// Stagger between members. A merge takes a CPU core and much disk bandwidth, so the other members should keep serving at full
 /// speed.
@@ -35,8 +36,8 @@ pub async fn run(core: &Core, compactor: &Compactor) {
             let in_use = core.state().read().size_bytes();
             let before = core.disk_bytes();
             left_last_time = left_last_time.min(before);
-            let is_worth =
-                before <= MERGED_BYTES_MAX && is_mostly_unused(before, in_use.max(left_last_time));
+            let is_worth = before <= memory::scaled(MERGED_BYTES_MAX)
+                && is_mostly_unused(before, in_use.max(left_last_time));
             is_worth.then_some((before, in_use))
         };
         if worth_merging().is_none() {
