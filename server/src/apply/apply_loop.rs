@@ -515,6 +515,7 @@ impl ApplyLoop {
             wakes.all();
         };
         self.flusher.run(notify).await?;
+        tracing::info!(index = last.index, revision, "installed snapshot");
         self.waiters.snapshot_installed(last.term);
         self.applied.send_replace(Some(last));
         self.waiters.term_applied(last.term);

@@ -10,8 +10,8 @@ use baton_state_machine::{CompactCursor, RowChange, State, rows_before};
 use super::defrag::{is_mostly_unused, members_before};
 use crate::core::Core;
 use crate::core::admission::Admission;
-use crate::storage::LiveRows;
 use crate::storage::compactor::Compactor;
+use crate::storage::{LiveRows, out_of_space};
 
 /// Maximum size of the surviving rows, because a copy takes about 10 s per gigabyte. Above it, rows are deleted individually.
 const LIVE_BYTES_MAX: u64 = 1 << 30;
@@ -76,6 +76,12 @@ async fn rewrite(
         Ok(()) => {
             tracing::info!(before, after = core.disk_bytes(), "reclaimed disk space");
             Some(generation)
+        }
+        // A later compaction may have deleted some of the listed rows. It tries again when it is done.
+        Err(error)
+            if core.state().read().compact_revision() > revision && !out_of_space(&error) =>
+        {
+            None
         }
         Err(error) => {
             tracing::warn!(%error, "cannot rewrite the state store for compaction; its rows are deleted individually");
