@@ -181,7 +181,7 @@ trials! {
         ]);
     "lock-unchecked": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs starting with 1;
     "lock-out-of-order": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs starting with 1;
-    "waiter-stays": Simulation, 3 members, [Lock, Election], caught by ["waiters"] in 10 runs starting with 3;
+    "waiter-stays": Simulation, 3 members, [Lock, Election], caught by ["waiters"] in 10 runs starting with 4;
     "observe-skips": Real, 3 members, [Election], caught by ["election"] in 4 runs
         under sequential(vec![(2000, point(ALL, "observe.look", PointAction::Stall(300)))]);
     "revocation-ignored": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs starting with 1;

@@ -118,6 +118,9 @@ scenarios! {
             let leased = if kv.lease == 0 { "" } else { " (leased)" };
             let line = format!("{}{leased} = {}", text(&kv.key), text(&kv.value));
             let line = line.replace(&format!("slots/{}", permits.grant.token), "slots/TOKEN");
+            // The value of an idle worker's key is informational: its label if it waits through the server, or else empty.
+            let is_idle_worker = line.contains("-idle/line/");
+            let line = line.strip_suffix("worker").filter(|_| is_idle_worker).unwrap_or(&line);
             mask_ids(line.replace(&t.name, "*").trim_end())
         });
         let mut lines: Vec<_> = lines.collect();
