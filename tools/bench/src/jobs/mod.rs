@@ -87,14 +87,13 @@ pub async fn run(options: &Options) -> Result<()> {
             .kill_leader_every
             .is_some_and(|every| last_leader_kill.elapsed().as_secs() >= every)
         {
-            // The row ends here, because the member's CPU time restarts at 0.
-            let count = plan.count() - usize::try_from(left)?;
-            progress.report_now(&cluster, count)?;
             let leader = cluster.cluster.leader().await?;
             let leader = &mut cluster.cluster.members[leader];
             leader.kill();
             leader.start()?;
-            progress.last.2 = cluster.usage()?;
+            // A new row begins, because the member's CPU time restarts at 0.
+            let count = plan.count() - usize::try_from(left)?;
+            progress.last = (Instant::now(), count, cluster.usage()?);
             (leader_kills, last_leader_kill) = (leader_kills + 1, Instant::now());
         }
         tokio::time::sleep(Duration::from_millis(random_below(2 * options.kill_every))).await;
