@@ -148,8 +148,8 @@ impl Queue {
         self.push(NewJob::new(payload).priority(priority)).await
     }
 
-    /// Pushes jobs in order, in atomic batches. On Baton, a batch has up to 4000 jobs and 1 MiB. On etcd, it has up to 60 jobs, of
-    /// which no two share a [group](NewJob::group) or a key.
+    /// Pushes jobs in order, in atomic batches. On Baton, a batch has up to 4000 jobs and 1 MiB. On etcd, it has up to 60 jobs
+    /// with distinct [groups](NewJob::group) and deduplication keys.
     ///
     /// # Errors
     /// The same as [`push`](Self::push). No job is pushed if one is invalid or if they do not all fit the capacity.

@@ -1,4 +1,4 @@
-//! What the cluster remembers of each part of a NextJobs or TakeJobs call. The dedup note of the first part is the call's lease.
+//! Deduplication records of a NextJobs or TakeJobs call, one per committed part. The first part's note is the call's lease.
 
 use baton_proto::log::{Caller, QueueStepResult};
 use baton_state_machine::Response;
