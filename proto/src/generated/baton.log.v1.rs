@@ -800,6 +800,70 @@ pub struct V2Event {
     #[prost(bool, tag = "5")]
     pub refresh: bool,
 }
+/// The stored record of a session's hold, from `Acquire` until `ReleaseHold`. Its create revision is the hold's fencing token.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HoldRecord {
+    /// Keys of the hold. Never empty.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// ID of the enclosing hold, or 0 for none.
+    #[prost(uint64, tag = "2")]
+    pub parent: u64,
+    /// Checksum of the request, which detects the reuse of an ID.
+    #[prost(fixed32, tag = "3")]
+    pub checksum: u32,
+    /// Whether the hold is known to have been granted without waiting.
+    #[prost(bool, tag = "4")]
+    pub is_immediate: bool,
+    #[prost(enumeration = "hold_record::Kind", tag = "5")]
+    pub kind: i32,
+}
+/// Nested message and enum types in `HoldRecord`.
+pub mod hold_record {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        /// Locks or permits.
+        Lock = 0,
+        Election = 1,
+        Instance = 2,
+        Member = 3,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Lock => "LOCK",
+                Self::Election => "ELECTION",
+                Self::Instance => "INSTANCE",
+                Self::Member => "MEMBER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "LOCK" => Some(Self::Lock),
+                "ELECTION" => Some(Self::Election),
+                "INSTANCE" => Some(Self::Instance),
+                "MEMBER" => Some(Self::Member),
+                _ => None,
+            }
+        }
+    }
+}
 /// An operation on a v2 key, as named in events and responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

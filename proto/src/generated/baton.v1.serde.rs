@@ -718,6 +718,353 @@ impl<'de> serde::Deserialize<'de> for AcquireRateResponse {
         deserializer.deserialize_struct("baton.v1.AcquireRateResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for AcquireRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.session != 0 {
+            len += 1;
+        }
+        if self.id != 0 {
+            len += 1;
+        }
+        if self.no_wait {
+            len += 1;
+        }
+        if self.parent != 0 {
+            len += 1;
+        }
+        if !self.value.is_empty() {
+            len += 1;
+        }
+        if self.read {
+            len += 1;
+        }
+        if !self.also.is_empty() {
+            len += 1;
+        }
+        if self.permits != 0 {
+            len += 1;
+        }
+        if self.limit != 0 {
+            len += 1;
+        }
+        if self.instance.is_some() {
+            len += 1;
+        }
+        if !self.member.is_empty() {
+            len += 1;
+        }
+        if self.what.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.AcquireRequest", len)?;
+        if self.session != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("session", ToString::to_string(&self.session).as_str())?;
+        }
+        if self.id != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("id", ToString::to_string(&self.id).as_str())?;
+        }
+        if self.no_wait {
+            struct_ser.serialize_field("noWait", &self.no_wait)?;
+        }
+        if self.parent != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("parent", ToString::to_string(&self.parent).as_str())?;
+        }
+        if !self.value.is_empty() {
+            struct_ser.serialize_field("value", &self.value)?;
+        }
+        if self.read {
+            struct_ser.serialize_field("read", &self.read)?;
+        }
+        if !self.also.is_empty() {
+            struct_ser.serialize_field("also", &self.also)?;
+        }
+        if self.permits != 0 {
+            struct_ser.serialize_field("permits", &self.permits)?;
+        }
+        if self.limit != 0 {
+            struct_ser.serialize_field("limit", &self.limit)?;
+        }
+        if let Some(v) = self.instance.as_ref() {
+            struct_ser.serialize_field("instance", v)?;
+        }
+        if !self.member.is_empty() {
+            struct_ser.serialize_field("member", &self.member)?;
+        }
+        if let Some(v) = self.what.as_ref() {
+            match v {
+                acquire_request::What::Lock(v) => {
+                    struct_ser.serialize_field("lock", v)?;
+                }
+                acquire_request::What::Election(v) => {
+                    struct_ser.serialize_field("election", v)?;
+                }
+                acquire_request::What::Semaphore(v) => {
+                    struct_ser.serialize_field("semaphore", v)?;
+                }
+                acquire_request::What::Service(v) => {
+                    struct_ser.serialize_field("service", v)?;
+                }
+                acquire_request::What::Group(v) => {
+                    struct_ser.serialize_field("group", v)?;
+                }
+            }
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for AcquireRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "session",
+            "id",
+            "no_wait",
+            "noWait",
+            "parent",
+            "value",
+            "read",
+            "also",
+            "permits",
+            "limit",
+            "instance",
+            "member",
+            "lock",
+            "election",
+            "semaphore",
+            "service",
+            "group",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Session,
+            Id,
+            NoWait,
+            Parent,
+            Value,
+            Read,
+            Also,
+            Permits,
+            Limit,
+            Instance,
+            Member,
+            Lock,
+            Election,
+            Semaphore,
+            Service,
+            Group,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "session" => Ok(GeneratedField::Session),
+                            "id" => Ok(GeneratedField::Id),
+                            "noWait" | "no_wait" => Ok(GeneratedField::NoWait),
+                            "parent" => Ok(GeneratedField::Parent),
+                            "value" => Ok(GeneratedField::Value),
+                            "read" => Ok(GeneratedField::Read),
+                            "also" => Ok(GeneratedField::Also),
+                            "permits" => Ok(GeneratedField::Permits),
+                            "limit" => Ok(GeneratedField::Limit),
+                            "instance" => Ok(GeneratedField::Instance),
+                            "member" => Ok(GeneratedField::Member),
+                            "lock" => Ok(GeneratedField::Lock),
+                            "election" => Ok(GeneratedField::Election),
+                            "semaphore" => Ok(GeneratedField::Semaphore),
+                            "service" => Ok(GeneratedField::Service),
+                            "group" => Ok(GeneratedField::Group),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = AcquireRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.AcquireRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<AcquireRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut session__ = None;
+                let mut id__ = None;
+                let mut no_wait__ = None;
+                let mut parent__ = None;
+                let mut value__ = None;
+                let mut read__ = None;
+                let mut also__ = None;
+                let mut permits__ = None;
+                let mut limit__ = None;
+                let mut instance__ = None;
+                let mut member__ = None;
+                let mut what__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Session => {
+                            if session__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("session"));
+                            }
+                            session__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::NoWait => {
+                            if no_wait__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("noWait"));
+                            }
+                            no_wait__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Parent => {
+                            if parent__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("parent"));
+                            }
+                            parent__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Value => {
+                            if value__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("value"));
+                            }
+                            value__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Read => {
+                            if read__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("read"));
+                            }
+                            read__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Also => {
+                            if also__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("also"));
+                            }
+                            also__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Permits => {
+                            if permits__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("permits"));
+                            }
+                            permits__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Limit => {
+                            if limit__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("limit"));
+                            }
+                            limit__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Instance => {
+                            if instance__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("instance"));
+                            }
+                            instance__ = map_.next_value()?;
+                        }
+                        GeneratedField::Member => {
+                            if member__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("member"));
+                            }
+                            member__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Lock => {
+                            if what__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lock"));
+                            }
+                            what__ = map_.next_value::<::std::option::Option<_>>()?.map(acquire_request::What::Lock);
+                        }
+                        GeneratedField::Election => {
+                            if what__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("election"));
+                            }
+                            what__ = map_.next_value::<::std::option::Option<_>>()?.map(acquire_request::What::Election);
+                        }
+                        GeneratedField::Semaphore => {
+                            if what__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("semaphore"));
+                            }
+                            what__ = map_.next_value::<::std::option::Option<_>>()?.map(acquire_request::What::Semaphore);
+                        }
+                        GeneratedField::Service => {
+                            if what__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            what__ = map_.next_value::<::std::option::Option<_>>()?.map(acquire_request::What::Service);
+                        }
+                        GeneratedField::Group => {
+                            if what__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("group"));
+                            }
+                            what__ = map_.next_value::<::std::option::Option<_>>()?.map(acquire_request::What::Group);
+                        }
+                    }
+                }
+                Ok(AcquireRequest {
+                    session: session__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                    no_wait: no_wait__.unwrap_or_default(),
+                    parent: parent__.unwrap_or_default(),
+                    value: value__.unwrap_or_default(),
+                    read: read__.unwrap_or_default(),
+                    also: also__.unwrap_or_default(),
+                    permits: permits__.unwrap_or_default(),
+                    limit: limit__.unwrap_or_default(),
+                    instance: instance__,
+                    member: member__.unwrap_or_default(),
+                    what: what__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.AcquireRequest", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for AddGuardRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -1677,6 +2024,173 @@ impl<'de> serde::Deserialize<'de> for CancelJobsResponse {
         deserializer.deserialize_struct("baton.v1.CancelJobsResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for Capabilities {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.version.is_empty() {
+            len += 1;
+        }
+        if !self.features.is_empty() {
+            len += 1;
+        }
+        if !self.paths.is_empty() {
+            len += 1;
+        }
+        if self.min_ttl_ms != 0 {
+            len += 1;
+        }
+        if self.max_request_bytes != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.Capabilities", len)?;
+        if !self.version.is_empty() {
+            struct_ser.serialize_field("version", &self.version)?;
+        }
+        if !self.features.is_empty() {
+            struct_ser.serialize_field("features", &self.features)?;
+        }
+        if !self.paths.is_empty() {
+            struct_ser.serialize_field("paths", &self.paths)?;
+        }
+        if self.min_ttl_ms != 0 {
+            struct_ser.serialize_field("minTtlMs", &self.min_ttl_ms)?;
+        }
+        if self.max_request_bytes != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("maxRequestBytes", ToString::to_string(&self.max_request_bytes).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for Capabilities {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "version",
+            "features",
+            "paths",
+            "min_ttl_ms",
+            "minTtlMs",
+            "max_request_bytes",
+            "maxRequestBytes",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Version,
+            Features,
+            Paths,
+            MinTtlMs,
+            MaxRequestBytes,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "version" => Ok(GeneratedField::Version),
+                            "features" => Ok(GeneratedField::Features),
+                            "paths" => Ok(GeneratedField::Paths),
+                            "minTtlMs" | "min_ttl_ms" => Ok(GeneratedField::MinTtlMs),
+                            "maxRequestBytes" | "max_request_bytes" => Ok(GeneratedField::MaxRequestBytes),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = Capabilities;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.Capabilities")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<Capabilities, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut version__ = None;
+                let mut features__ = None;
+                let mut paths__ = None;
+                let mut min_ttl_ms__ = None;
+                let mut max_request_bytes__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Version => {
+                            if version__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("version"));
+                            }
+                            version__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Features => {
+                            if features__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("features"));
+                            }
+                            features__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Paths => {
+                            if paths__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("paths"));
+                            }
+                            paths__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::MinTtlMs => {
+                            if min_ttl_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("minTtlMs"));
+                            }
+                            min_ttl_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::MaxRequestBytes => {
+                            if max_request_bytes__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("maxRequestBytes"));
+                            }
+                            max_request_bytes__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(Capabilities {
+                    version: version__.unwrap_or_default(),
+                    features: features__.unwrap_or_default(),
+                    paths: paths__.unwrap_or_default(),
+                    min_ttl_ms: min_ttl_ms__.unwrap_or_default(),
+                    max_request_bytes: max_request_bytes__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.Capabilities", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for CheckFenceRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -1909,6 +2423,248 @@ impl<'de> serde::Deserialize<'de> for CheckFenceResponse {
         deserializer.deserialize_struct("baton.v1.CheckFenceResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for Claim {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if !self.id.is_empty() {
+            len += 1;
+        }
+        if self.fencing_token != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.Claim", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if !self.id.is_empty() {
+            struct_ser.serialize_field("id", &self.id)?;
+        }
+        if self.fencing_token != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("fencingToken", ToString::to_string(&self.fencing_token).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for Claim {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "id",
+            "fencing_token",
+            "fencingToken",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Id,
+            FencingToken,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "id" => Ok(GeneratedField::Id),
+                            "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = Claim;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.Claim")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<Claim, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut id__ = None;
+                let mut fencing_token__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::FencingToken => {
+                            if fencing_token__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("fencingToken"));
+                            }
+                            fencing_token__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(Claim {
+                    queue: queue__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                    fencing_token: fencing_token__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.Claim", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for Claims {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.revision != 0 {
+            len += 1;
+        }
+        if !self.jobs.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.Claims", len)?;
+        if self.revision != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("revision", ToString::to_string(&self.revision).as_str())?;
+        }
+        if !self.jobs.is_empty() {
+            struct_ser.serialize_field("jobs", &self.jobs)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for Claims {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "revision",
+            "jobs",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Revision,
+            Jobs,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "revision" => Ok(GeneratedField::Revision),
+                            "jobs" => Ok(GeneratedField::Jobs),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = Claims;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.Claims")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<Claims, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut revision__ = None;
+                let mut jobs__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Revision => {
+                            if revision__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("revision"));
+                            }
+                            revision__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Jobs => {
+                            if jobs__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("jobs"));
+                            }
+                            jobs__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(Claims {
+                    revision: revision__.unwrap_or_default(),
+                    jobs: jobs__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.Claims", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for CloseBarrierResponse {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -1978,6 +2734,172 @@ impl<'de> serde::Deserialize<'de> for CloseBarrierResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.CloseBarrierResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for CloseSessionRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.session != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.CloseSessionRequest", len)?;
+        if self.session != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("session", ToString::to_string(&self.session).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for CloseSessionRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "session",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Session,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "session" => Ok(GeneratedField::Session),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = CloseSessionRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.CloseSessionRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<CloseSessionRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut session__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Session => {
+                            if session__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("session"));
+                            }
+                            session__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(CloseSessionRequest {
+                    session: session__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.CloseSessionRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for CloseSessionResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let len = 0;
+        let struct_ser = serializer.serialize_struct("baton.v1.CloseSessionResponse", len)?;
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for CloseSessionResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                            Err(serde::de::Error::unknown_field(value, FIELDS))
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = CloseSessionResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.CloseSessionResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<CloseSessionResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                while map_.next_key::<GeneratedField>()?.is_some() {
+                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                }
+                Ok(CloseSessionResponse {
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.CloseSessionResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for CompleteOnceRequest {
@@ -3305,6 +4227,208 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
         deserializer.deserialize_struct("baton.v1.DoneJob", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for Error {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let len = 0;
+        let struct_ser = serializer.serialize_struct("baton.v1.Error", len)?;
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for Error {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                            Err(serde::de::Error::unknown_field(value, FIELDS))
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = Error;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.Error")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<Error, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                while map_.next_key::<GeneratedField>()?.is_some() {
+                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                }
+                Ok(Error {
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.Error", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for error::Reason {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Internal => "INTERNAL",
+            Self::InvalidArgument => "INVALID_ARGUMENT",
+            Self::NotFound => "NOT_FOUND",
+            Self::Conflict => "CONFLICT",
+            Self::Busy => "BUSY",
+            Self::Deadlock => "DEADLOCK",
+            Self::SessionExpired => "SESSION_EXPIRED",
+            Self::StaleHoldId => "STALE_HOLD_ID",
+            Self::NotHeld => "NOT_HELD",
+            Self::Unauthenticated => "UNAUTHENTICATED",
+            Self::AuthFailed => "AUTH_FAILED",
+            Self::AuthNotEnabled => "AUTH_NOT_ENABLED",
+            Self::PermissionDenied => "PERMISSION_DENIED",
+            Self::Unavailable => "UNAVAILABLE",
+            Self::OutcomeUnknown => "OUTCOME_UNKNOWN",
+            Self::Overloaded => "OVERLOADED",
+            Self::QuotaExceeded => "QUOTA_EXCEEDED",
+            Self::QueueFull => "QUEUE_FULL",
+            Self::Unsupported => "UNSUPPORTED",
+            Self::Superseded => "SUPERSEDED",
+            Self::AlreadyApplied => "ALREADY_APPLIED",
+            Self::PartlyApplied => "PARTLY_APPLIED",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for error::Reason {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "INTERNAL",
+            "INVALID_ARGUMENT",
+            "NOT_FOUND",
+            "CONFLICT",
+            "BUSY",
+            "DEADLOCK",
+            "SESSION_EXPIRED",
+            "STALE_HOLD_ID",
+            "NOT_HELD",
+            "UNAUTHENTICATED",
+            "AUTH_FAILED",
+            "AUTH_NOT_ENABLED",
+            "PERMISSION_DENIED",
+            "UNAVAILABLE",
+            "OUTCOME_UNKNOWN",
+            "OVERLOADED",
+            "QUOTA_EXCEEDED",
+            "QUEUE_FULL",
+            "UNSUPPORTED",
+            "SUPERSEDED",
+            "ALREADY_APPLIED",
+            "PARTLY_APPLIED",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = error::Reason;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "INTERNAL" => Ok(error::Reason::Internal),
+                    "INVALID_ARGUMENT" => Ok(error::Reason::InvalidArgument),
+                    "NOT_FOUND" => Ok(error::Reason::NotFound),
+                    "CONFLICT" => Ok(error::Reason::Conflict),
+                    "BUSY" => Ok(error::Reason::Busy),
+                    "DEADLOCK" => Ok(error::Reason::Deadlock),
+                    "SESSION_EXPIRED" => Ok(error::Reason::SessionExpired),
+                    "STALE_HOLD_ID" => Ok(error::Reason::StaleHoldId),
+                    "NOT_HELD" => Ok(error::Reason::NotHeld),
+                    "UNAUTHENTICATED" => Ok(error::Reason::Unauthenticated),
+                    "AUTH_FAILED" => Ok(error::Reason::AuthFailed),
+                    "AUTH_NOT_ENABLED" => Ok(error::Reason::AuthNotEnabled),
+                    "PERMISSION_DENIED" => Ok(error::Reason::PermissionDenied),
+                    "UNAVAILABLE" => Ok(error::Reason::Unavailable),
+                    "OUTCOME_UNKNOWN" => Ok(error::Reason::OutcomeUnknown),
+                    "OVERLOADED" => Ok(error::Reason::Overloaded),
+                    "QUOTA_EXCEEDED" => Ok(error::Reason::QuotaExceeded),
+                    "QUEUE_FULL" => Ok(error::Reason::QueueFull),
+                    "UNSUPPORTED" => Ok(error::Reason::Unsupported),
+                    "SUPERSEDED" => Ok(error::Reason::Superseded),
+                    "ALREADY_APPLIED" => Ok(error::Reason::AlreadyApplied),
+                    "PARTLY_APPLIED" => Ok(error::Reason::PartlyApplied),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
+    }
+}
 impl serde::Serialize for ExtendJobRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -4627,6 +5751,77 @@ impl<'de> serde::Deserialize<'de> for ForgetOnceResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.ForgetOnceResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for GetCapabilitiesRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let len = 0;
+        let struct_ser = serializer.serialize_struct("baton.v1.GetCapabilitiesRequest", len)?;
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for GetCapabilitiesRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                            Err(serde::de::Error::unknown_field(value, FIELDS))
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = GetCapabilitiesRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.GetCapabilitiesRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<GetCapabilitiesRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                while map_.next_key::<GeneratedField>()?.is_some() {
+                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                }
+                Ok(GetCapabilitiesRequest {
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.GetCapabilitiesRequest", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for GetJobRequest {
@@ -6560,6 +7755,310 @@ impl<'de> serde::Deserialize<'de> for HoldResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.HoldResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for HoldStatus {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.id != 0 {
+            len += 1;
+        }
+        if self.state != 0 {
+            len += 1;
+        }
+        if self.fencing_token != 0 {
+            len += 1;
+        }
+        if !self.key.is_empty() {
+            len += 1;
+        }
+        if self.lost.is_some() {
+            len += 1;
+        }
+        if self.release_requested.is_some() {
+            len += 1;
+        }
+        if self.draining {
+            len += 1;
+        }
+        if self.exceeds_limit {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.HoldStatus", len)?;
+        if self.id != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("id", ToString::to_string(&self.id).as_str())?;
+        }
+        if self.state != 0 {
+            let v = hold_status::State::try_from(self.state)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.state)))?;
+            struct_ser.serialize_field("state", &v)?;
+        }
+        if self.fencing_token != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("fencingToken", ToString::to_string(&self.fencing_token).as_str())?;
+        }
+        if !self.key.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("key", pbjson::private::base64::encode(&self.key).as_str())?;
+        }
+        if let Some(v) = self.lost.as_ref() {
+            struct_ser.serialize_field("lost", v)?;
+        }
+        if let Some(v) = self.release_requested.as_ref() {
+            struct_ser.serialize_field("releaseRequested", v)?;
+        }
+        if self.draining {
+            struct_ser.serialize_field("draining", &self.draining)?;
+        }
+        if self.exceeds_limit {
+            struct_ser.serialize_field("exceedsLimit", &self.exceeds_limit)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for HoldStatus {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "id",
+            "state",
+            "fencing_token",
+            "fencingToken",
+            "key",
+            "lost",
+            "release_requested",
+            "releaseRequested",
+            "draining",
+            "exceeds_limit",
+            "exceedsLimit",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Id,
+            State,
+            FencingToken,
+            Key,
+            Lost,
+            ReleaseRequested,
+            Draining,
+            ExceedsLimit,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "id" => Ok(GeneratedField::Id),
+                            "state" => Ok(GeneratedField::State),
+                            "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
+                            "key" => Ok(GeneratedField::Key),
+                            "lost" => Ok(GeneratedField::Lost),
+                            "releaseRequested" | "release_requested" => Ok(GeneratedField::ReleaseRequested),
+                            "draining" => Ok(GeneratedField::Draining),
+                            "exceedsLimit" | "exceeds_limit" => Ok(GeneratedField::ExceedsLimit),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = HoldStatus;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.HoldStatus")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<HoldStatus, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut id__ = None;
+                let mut state__ = None;
+                let mut fencing_token__ = None;
+                let mut key__ = None;
+                let mut lost__ = None;
+                let mut release_requested__ = None;
+                let mut draining__ = None;
+                let mut exceeds_limit__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::State => {
+                            if state__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("state"));
+                            }
+                            state__ = Some(map_.next_value::<hold_status::State>()? as i32);
+                        }
+                        GeneratedField::FencingToken => {
+                            if fencing_token__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("fencingToken"));
+                            }
+                            fencing_token__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Key => {
+                            if key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("key"));
+                            }
+                            key__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Lost => {
+                            if lost__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lost"));
+                            }
+                            lost__ = map_.next_value()?;
+                        }
+                        GeneratedField::ReleaseRequested => {
+                            if release_requested__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("releaseRequested"));
+                            }
+                            release_requested__ = map_.next_value()?;
+                        }
+                        GeneratedField::Draining => {
+                            if draining__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("draining"));
+                            }
+                            draining__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::ExceedsLimit => {
+                            if exceeds_limit__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("exceedsLimit"));
+                            }
+                            exceeds_limit__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(HoldStatus {
+                    id: id__.unwrap_or_default(),
+                    state: state__.unwrap_or_default(),
+                    fencing_token: fencing_token__.unwrap_or_default(),
+                    key: key__.unwrap_or_default(),
+                    lost: lost__,
+                    release_requested: release_requested__,
+                    draining: draining__.unwrap_or_default(),
+                    exceeds_limit: exceeds_limit__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.HoldStatus", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for hold_status::State {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Unspecified => "STATE_UNSPECIFIED",
+            Self::Waiting => "WAITING",
+            Self::Held => "HELD",
+            Self::Lost => "LOST",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for hold_status::State {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "STATE_UNSPECIFIED",
+            "WAITING",
+            "HELD",
+            "LOST",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = hold_status::State;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "STATE_UNSPECIFIED" => Ok(hold_status::State::Unspecified),
+                    "WAITING" => Ok(hold_status::State::Waiting),
+                    "HELD" => Ok(hold_status::State::Held),
+                    "LOST" => Ok(hold_status::State::Lost),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
     }
 }
 impl serde::Serialize for Instance {
@@ -9114,9 +10613,17 @@ impl serde::Serialize for Lost {
         if !self.reason.is_empty() {
             len += 1;
         }
+        if self.code != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.Lost", len)?;
         if !self.reason.is_empty() {
             struct_ser.serialize_field("reason", &self.reason)?;
+        }
+        if self.code != 0 {
+            let v = lost::Code::try_from(self.code)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.code)))?;
+            struct_ser.serialize_field("code", &v)?;
         }
         struct_ser.end()
     }
@@ -9129,11 +10636,13 @@ impl<'de> serde::Deserialize<'de> for Lost {
     {
         const FIELDS: &[&str] = &[
             "reason",
+            "code",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             Reason,
+            Code,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -9156,6 +10665,7 @@ impl<'de> serde::Deserialize<'de> for Lost {
                     {
                         match value {
                             "reason" => Ok(GeneratedField::Reason),
+                            "code" => Ok(GeneratedField::Code),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -9176,6 +10686,7 @@ impl<'de> serde::Deserialize<'de> for Lost {
                     V: serde::de::MapAccess<'de>,
             {
                 let mut reason__ = None;
+                let mut code__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Reason => {
@@ -9184,14 +10695,113 @@ impl<'de> serde::Deserialize<'de> for Lost {
                             }
                             reason__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Code => {
+                            if code__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("code"));
+                            }
+                            code__ = Some(map_.next_value::<lost::Code>()? as i32);
+                        }
                     }
                 }
                 Ok(Lost {
                     reason: reason__.unwrap_or_default(),
+                    code: code__.unwrap_or_default(),
                 })
             }
         }
         deserializer.deserialize_struct("baton.v1.Lost", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for lost::Code {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Unspecified => "CODE_UNSPECIFIED",
+            Self::SessionExpired => "SESSION_EXPIRED",
+            Self::RenewalFailed => "RENEWAL_FAILED",
+            Self::Released => "RELEASED",
+            Self::Replaced => "REPLACED",
+            Self::TimeLimit => "TIME_LIMIT",
+            Self::PermissionDenied => "PERMISSION_DENIED",
+            Self::JobRemoved => "JOB_REMOVED",
+            Self::ClaimEnded => "CLAIM_ENDED",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for lost::Code {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "CODE_UNSPECIFIED",
+            "SESSION_EXPIRED",
+            "RENEWAL_FAILED",
+            "RELEASED",
+            "REPLACED",
+            "TIME_LIMIT",
+            "PERMISSION_DENIED",
+            "JOB_REMOVED",
+            "CLAIM_ENDED",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = lost::Code;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "CODE_UNSPECIFIED" => Ok(lost::Code::Unspecified),
+                    "SESSION_EXPIRED" => Ok(lost::Code::SessionExpired),
+                    "RENEWAL_FAILED" => Ok(lost::Code::RenewalFailed),
+                    "RELEASED" => Ok(lost::Code::Released),
+                    "REPLACED" => Ok(lost::Code::Replaced),
+                    "TIME_LIMIT" => Ok(lost::Code::TimeLimit),
+                    "PERMISSION_DENIED" => Ok(lost::Code::PermissionDenied),
+                    "JOB_REMOVED" => Ok(lost::Code::JobRemoved),
+                    "CLAIM_ENDED" => Ok(lost::Code::ClaimEnded),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
     }
 }
 impl serde::Serialize for Member {
@@ -9953,6 +11563,209 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
         deserializer.deserialize_struct("baton.v1.NextJobsResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for ObserveElectionRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.election.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.ObserveElectionRequest", len)?;
+        if !self.election.is_empty() {
+            struct_ser.serialize_field("election", &self.election)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ObserveElectionRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "election",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Election,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "election" => Ok(GeneratedField::Election),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ObserveElectionRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.ObserveElectionRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ObserveElectionRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut election__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Election => {
+                            if election__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("election"));
+                            }
+                            election__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(ObserveElectionRequest {
+                    election: election__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.ObserveElectionRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ObserveElectionResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.leader.is_some() {
+            len += 1;
+        }
+        if self.revision != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.ObserveElectionResponse", len)?;
+        if let Some(v) = self.leader.as_ref() {
+            struct_ser.serialize_field("leader", v)?;
+        }
+        if self.revision != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("revision", ToString::to_string(&self.revision).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ObserveElectionResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "leader",
+            "revision",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Leader,
+            Revision,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "leader" => Ok(GeneratedField::Leader),
+                            "revision" => Ok(GeneratedField::Revision),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ObserveElectionResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.ObserveElectionResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ObserveElectionResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut leader__ = None;
+                let mut revision__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Leader => {
+                            if leader__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("leader"));
+                            }
+                            leader__ = map_.next_value()?;
+                        }
+                        GeneratedField::Revision => {
+                            if revision__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("revision"));
+                            }
+                            revision__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(ObserveElectionResponse {
+                    leader: leader__,
+                    revision: revision__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.ObserveElectionResponse", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for OnceResult {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -10131,6 +11944,252 @@ impl<'de> serde::Deserialize<'de> for OpenBarrierResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.OpenBarrierResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for OpenSessionRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.ttl_ms != 0 {
+            len += 1;
+        }
+        if !self.label.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.OpenSessionRequest", len)?;
+        if self.ttl_ms != 0 {
+            struct_ser.serialize_field("ttlMs", &self.ttl_ms)?;
+        }
+        if !self.label.is_empty() {
+            struct_ser.serialize_field("label", &self.label)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for OpenSessionRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "ttl_ms",
+            "ttlMs",
+            "label",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            TtlMs,
+            Label,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "ttlMs" | "ttl_ms" => Ok(GeneratedField::TtlMs),
+                            "label" => Ok(GeneratedField::Label),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = OpenSessionRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.OpenSessionRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<OpenSessionRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut ttl_ms__ = None;
+                let mut label__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::TtlMs => {
+                            if ttl_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("ttlMs"));
+                            }
+                            ttl_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Label => {
+                            if label__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("label"));
+                            }
+                            label__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(OpenSessionRequest {
+                    ttl_ms: ttl_ms__.unwrap_or_default(),
+                    label: label__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.OpenSessionRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for OpenSessionResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.session != 0 {
+            len += 1;
+        }
+        if self.ttl_ms != 0 {
+            len += 1;
+        }
+        if self.safe_ms != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.OpenSessionResponse", len)?;
+        if self.session != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("session", ToString::to_string(&self.session).as_str())?;
+        }
+        if self.ttl_ms != 0 {
+            struct_ser.serialize_field("ttlMs", &self.ttl_ms)?;
+        }
+        if self.safe_ms != 0 {
+            struct_ser.serialize_field("safeMs", &self.safe_ms)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for OpenSessionResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "session",
+            "ttl_ms",
+            "ttlMs",
+            "safe_ms",
+            "safeMs",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Session,
+            TtlMs,
+            SafeMs,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "session" => Ok(GeneratedField::Session),
+                            "ttlMs" | "ttl_ms" => Ok(GeneratedField::TtlMs),
+                            "safeMs" | "safe_ms" => Ok(GeneratedField::SafeMs),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = OpenSessionResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.OpenSessionResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<OpenSessionResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut session__ = None;
+                let mut ttl_ms__ = None;
+                let mut safe_ms__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Session => {
+                            if session__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("session"));
+                            }
+                            session__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TtlMs => {
+                            if ttl_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("ttlMs"));
+                            }
+                            ttl_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::SafeMs => {
+                            if safe_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("safeMs"));
+                            }
+                            safe_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(OpenSessionResponse {
+                    session: session__.unwrap_or_default(),
+                    ttl_ms: ttl_ms__.unwrap_or_default(),
+                    safe_ms: safe_ms__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.OpenSessionResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for PastHold {
@@ -10659,6 +12718,9 @@ impl serde::Serialize for Place {
         if !self.job.is_empty() {
             len += 1;
         }
+        if !self.label.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.Place", len)?;
         if self.fencing_token != 0 {
             #[allow(clippy::needless_borrow)]
@@ -10693,6 +12755,9 @@ impl serde::Serialize for Place {
         if !self.job.is_empty() {
             struct_ser.serialize_field("job", &self.job)?;
         }
+        if !self.label.is_empty() {
+            struct_ser.serialize_field("label", &self.label)?;
+        }
         struct_ser.end()
     }
 }
@@ -10714,6 +12779,7 @@ impl<'de> serde::Deserialize<'de> for Place {
             "since_ms",
             "sinceMs",
             "job",
+            "label",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -10727,6 +12793,7 @@ impl<'de> serde::Deserialize<'de> for Place {
             Priority,
             SinceMs,
             Job,
+            Label,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -10757,6 +12824,7 @@ impl<'de> serde::Deserialize<'de> for Place {
                             "priority" => Ok(GeneratedField::Priority),
                             "sinceMs" | "since_ms" => Ok(GeneratedField::SinceMs),
                             "job" => Ok(GeneratedField::Job),
+                            "label" => Ok(GeneratedField::Label),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -10785,6 +12853,7 @@ impl<'de> serde::Deserialize<'de> for Place {
                 let mut priority__ = None;
                 let mut since_ms__ = None;
                 let mut job__ = None;
+                let mut label__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::FencingToken => {
@@ -10851,6 +12920,12 @@ impl<'de> serde::Deserialize<'de> for Place {
                             }
                             job__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Label => {
+                            if label__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("label"));
+                            }
+                            label__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(Place {
@@ -10863,6 +12938,7 @@ impl<'de> serde::Deserialize<'de> for Place {
                     priority: priority__,
                     since_ms: since_ms__.unwrap_or_default(),
                     job: job__.unwrap_or_default(),
+                    label: label__.unwrap_or_default(),
                 })
             }
         }
@@ -12778,6 +14854,213 @@ impl<'de> serde::Deserialize<'de> for Quota {
         deserializer.deserialize_struct("baton.v1.Quota", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for ReleaseHoldRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.session != 0 {
+            len += 1;
+        }
+        if self.id != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.ReleaseHoldRequest", len)?;
+        if self.session != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("session", ToString::to_string(&self.session).as_str())?;
+        }
+        if self.id != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("id", ToString::to_string(&self.id).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ReleaseHoldRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "session",
+            "id",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Session,
+            Id,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "session" => Ok(GeneratedField::Session),
+                            "id" => Ok(GeneratedField::Id),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ReleaseHoldRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.ReleaseHoldRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ReleaseHoldRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut session__ = None;
+                let mut id__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Session => {
+                            if session__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("session"));
+                            }
+                            session__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(ReleaseHoldRequest {
+                    session: session__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.ReleaseHoldRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ReleaseHoldResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.lost.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.ReleaseHoldResponse", len)?;
+        if let Some(v) = self.lost.as_ref() {
+            struct_ser.serialize_field("lost", v)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ReleaseHoldResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "lost",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Lost,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "lost" => Ok(GeneratedField::Lost),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ReleaseHoldResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.ReleaseHoldResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ReleaseHoldResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut lost__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Lost => {
+                            if lost__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lost"));
+                            }
+                            lost__ = map_.next_value()?;
+                        }
+                    }
+                }
+                Ok(ReleaseHoldResponse {
+                    lost: lost__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.ReleaseHoldResponse", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for ReleaseRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -13457,6 +15740,195 @@ impl<'de> serde::Deserialize<'de> for RemoveQuotaResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.RemoveQuotaResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for RenewSessionRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.session != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.RenewSessionRequest", len)?;
+        if self.session != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("session", ToString::to_string(&self.session).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for RenewSessionRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "session",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Session,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "session" => Ok(GeneratedField::Session),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = RenewSessionRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.RenewSessionRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<RenewSessionRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut session__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Session => {
+                            if session__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("session"));
+                            }
+                            session__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(RenewSessionRequest {
+                    session: session__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.RenewSessionRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for RenewSessionResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.safe_ms != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.RenewSessionResponse", len)?;
+        if self.safe_ms != 0 {
+            struct_ser.serialize_field("safeMs", &self.safe_ms)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for RenewSessionResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "safe_ms",
+            "safeMs",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            SafeMs,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "safeMs" | "safe_ms" => Ok(GeneratedField::SafeMs),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = RenewSessionResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.RenewSessionResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<RenewSessionResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut safe_ms__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::SafeMs => {
+                            if safe_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("safeMs"));
+                            }
+                            safe_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(RenewSessionResponse {
+                    safe_ms: safe_ms__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.RenewSessionResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for ResetLatchRequest {
@@ -16985,6 +19457,209 @@ impl<'de> serde::Deserialize<'de> for Waiting {
             }
         }
         deserializer.deserialize_struct("baton.v1.Waiting", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for WatchSessionRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.session != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.WatchSessionRequest", len)?;
+        if self.session != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("session", ToString::to_string(&self.session).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for WatchSessionRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "session",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Session,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "session" => Ok(GeneratedField::Session),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = WatchSessionRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.WatchSessionRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<WatchSessionRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut session__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Session => {
+                            if session__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("session"));
+                            }
+                            session__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(WatchSessionRequest {
+                    session: session__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.WatchSessionRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for WatchSessionResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.holds.is_empty() {
+            len += 1;
+        }
+        if self.claims.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.WatchSessionResponse", len)?;
+        if !self.holds.is_empty() {
+            struct_ser.serialize_field("holds", &self.holds)?;
+        }
+        if let Some(v) = self.claims.as_ref() {
+            struct_ser.serialize_field("claims", v)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for WatchSessionResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "holds",
+            "claims",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Holds,
+            Claims,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "holds" => Ok(GeneratedField::Holds),
+                            "claims" => Ok(GeneratedField::Claims),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = WatchSessionResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.WatchSessionResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<WatchSessionResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut holds__ = None;
+                let mut claims__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Holds => {
+                            if holds__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("holds"));
+                            }
+                            holds__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Claims => {
+                            if claims__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("claims"));
+                            }
+                            claims__ = map_.next_value()?;
+                        }
+                    }
+                }
+                Ok(WatchSessionResponse {
+                    holds: holds__.unwrap_or_default(),
+                    claims: claims__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.WatchSessionResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for WhyRequest {

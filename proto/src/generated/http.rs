@@ -16,8 +16,16 @@
         "/baton.v1.Baton/WaitAtBarrier",
     ),
     (
+        "/v1/capabilities",
+        "/baton.v1.Baton/GetCapabilities",
+    ),
+    (
         "/v1/counter",
         "/baton.v1.Baton/Count",
+    ),
+    (
+        "/v1/election/observe",
+        "/baton.v1.Baton/ObserveElection",
     ),
     (
         "/v1/fence",
@@ -242,6 +250,30 @@
     (
         "/v1/service/watch",
         "/baton.v1.Baton/WatchService",
+    ),
+    (
+        "/v1/session/acquire",
+        "/baton.v1.Baton/Acquire",
+    ),
+    (
+        "/v1/session/close",
+        "/baton.v1.Baton/CloseSession",
+    ),
+    (
+        "/v1/session/open",
+        "/baton.v1.Baton/OpenSession",
+    ),
+    (
+        "/v1/session/release",
+        "/baton.v1.Baton/ReleaseHold",
+    ),
+    (
+        "/v1/session/renew",
+        "/baton.v1.Baton/RenewSession",
+    ),
+    (
+        "/v1/session/watch",
+        "/baton.v1.Baton/WatchSession",
     ),
     (
         "/v1/why",

@@ -16,6 +16,7 @@ pub mod priority;
 pub mod rate_limiter;
 pub mod run_once;
 pub mod session;
+pub mod session_holds;
 pub mod txn;
 pub mod wait_queue;
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 12;
+pub const LEVEL: u32 = 13;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -41,6 +41,8 @@ pub const WITH_SERVER_KEYS: u32 = 10;
 pub const WITH_QUOTAS: u32 = 11;
 /// First feature level at which the state machine chooses the jobs to claim.
 pub const WITH_QUEUE_STEPS: u32 = 12;
+/// First feature level that supports client-renewed sessions. Older releases would report deadlocks between their independent holds.
+pub const WITH_SESSIONS: u32 = 13;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";

@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod barrier;
+pub(crate) mod client_session;
 pub(crate) mod counter;
 pub(crate) mod deadlock;
 pub(crate) mod dedup;
@@ -15,11 +16,13 @@ pub(crate) mod holders;
 pub(crate) mod job_queue;
 pub(crate) mod latch;
 pub(crate) mod leader;
+pub(crate) mod leader_stream;
 pub(crate) mod observe;
 pub(crate) mod permission;
 pub(crate) mod presence;
 pub(crate) mod quotas;
 pub(crate) mod rate_limiter;
+mod release_requests;
 pub(crate) mod retention;
 pub(crate) mod run_once;
 pub(crate) mod schedule;

@@ -1,4 +1,4 @@
-//! Registers a service instance or a group member for as long as a Hold call is open.
+//! Service instances and group members, and their registration for as long as a Hold call is open.
 
 use baton_proto::etcdserverpb::{PutRequest, RangeRequest};
 use baton_proto::log::Caller;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::wait_queue::{ChangeListener, Claim, KeyRef};
 use super::{Coordinator, check_name, check_segment};
 use crate::base::core_thread::pausable;
-use crate::core::scan;
+use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// The key and value of an instance or a member. Another registration of the same key replaces it.
@@ -73,7 +73,18 @@ impl Presence {
         })
     }
 
-    /// Writes the key and returns its mod revision. An instance inherits the drain of the registration that it replaces.
+    pub(crate) fn is_instance(&self) -> bool {
+        self.drained_value.is_some()
+    }
+
+    /// Returns the value to write over `stored`. An instance inherits the drain of the registration that it replaces.
+    pub(crate) fn value_replacing(&self, stored: &Bytes) -> Bytes {
+        let is_drained = Record::decode_lenient(stored).is_some_and(|it| it.is_drained());
+        let drained_value = self.drained_value.as_ref().filter(|_| is_drained);
+        drained_value.unwrap_or(&self.value).clone()
+    }
+
+    /// Writes the key and returns its mod revision.
     async fn write(
         &self,
         coordinator: &Coordinator,
@@ -89,11 +100,8 @@ impl Presence {
         let may_compare = core.state().read().may_read(Some(caller), &read).is_ok();
         loop {
             let stored = scan::pair(core, key).await?.unwrap_or_default();
-            let is_drained =
-                Record::decode_lenient(&stored.value).is_some_and(|it| it.is_drained());
-            let drained_value = self.drained_value.as_ref().filter(|_| is_drained);
-            let value = drained_value.unwrap_or(&self.value).clone();
-            let header = if self.drained_value.is_some() && may_compare {
+            let value = self.value_replacing(&stored.value);
+            let header = if self.is_instance() && may_compare {
                 let unchanged = txn::if_modified(key, stored.mod_revision);
                 let swap = txn::when(vec![unchanged], vec![txn::put(key, value, lease)]);
                 let response = coordinator.rpc.write(caller, swap).await?;
@@ -134,12 +142,19 @@ impl Presence {
                 lease,
                 claim,
                 key_ref: coordinator.wait_queues.own(&presence.key, claim),
+                is_instance: presence.is_instance(),
                 key: presence.key,
-                is_instance: presence.drained_value.is_some(),
             })
         }));
         putting.await.unwrap_or(Err(RpcError::Stopped))
     }
+}
+
+/// Whether the instance with this key is draining.
+pub(super) async fn is_draining(core: &Core, key: &Bytes) -> Result<bool, RpcError> {
+    let stored = scan::pair(core, key).await?;
+    let record = stored.and_then(|stored| Record::decode_lenient(&stored.value));
+    Ok(record.is_some_and(|record| record.status() == discovery::Status::Draining))
 }
 
 impl Registration {
@@ -161,10 +176,10 @@ impl Registration {
             self.claim.mod_revision = mod_revision;
             self.key_ref.entered(self.claim);
             if self.is_instance
-                && let Ok(Some(stored)) = scan::pair(core, &self.key).await
-                && let Some(record) = Record::decode_lenient(&stored.value)
+                && let Ok(is_draining) = is_draining(core, &self.key).await
+                && self.changed(&core.state().read()).is_some()
             {
-                report(record.status() == discovery::Status::Draining);
+                report(is_draining);
             }
             changes.next().await;
         }

@@ -1,4 +1,4 @@
-//! The lease of a `Hold` call, which the server renews on the client's behalf.
+//! A lease and its deadline. For a `Hold` call, the server renews the lease on the client's behalf.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::base::clock::uptime;
 use crate::rpc::error::RpcError;
 
 /// Number of renewals per TTL.
-const RENEWALS_PER_TTL: u32 = 3;
+pub(super) const RENEWALS_PER_TTL: u32 = 3;
 
 /// A lease, and a lower bound on its remaining lifetime.
 pub(crate) struct Session {
@@ -63,6 +63,11 @@ impl Session {
     /// Returns how long the lease is certain to live without another renewal.
     pub(crate) fn safe_for(&self) -> Duration {
         self.until.lock().saturating_sub(uptime())
+    }
+
+    /// Returns how long the lease is certain to live, counted from when a client sent a renewal.
+    pub(crate) fn safe_after_renewal(&self) -> Duration {
+        deadline(Duration::ZERO, self.ttl)
     }
 
     /// Time until the lease can expire if it is not renewed: [`safe_for`](Self::safe_for) without the margin for clock drift.

@@ -6,6 +6,7 @@ use baton_proto::peer::MemberRefusal;
 use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
 use tonic::{Code, Status};
 
+use super::reason::with_reason;
 use crate::auth::PasswordError;
 use crate::core::admission::NoSpace;
 use crate::core::scan::ScanError;
@@ -36,6 +37,7 @@ pub enum RpcError {
     VisibilityTimeoutTooShort,
     HistoryTooLong,
     MissingHoldTarget,
+    TokenWithoutSession,
     NoElection,
     InvalidName,
     ReservedName(Arc<str>),
@@ -55,6 +57,7 @@ pub enum RpcError {
     DelayInGroup,
     InvalidQueueRequest(Arc<str>),
     InvalidRate(Arc<str>),
+    InvalidSessionRequest(Arc<str>),
     /// A run-once task with this name.
     InvalidTask(Arc<str>),
     RangeStreamSorted,
@@ -107,6 +110,11 @@ pub enum RpcError {
     /// A later part of a PushJobs call failed, with this code and description.
     PartlyPushed(Code, Arc<str>),
     QueueStepsUnsupported,
+    SessionsUnsupported,
+    /// The session has ended a hold with this ID or a higher one.
+    StaleHoldId(u64),
+    /// The session's hold with this ID is for another resource.
+    HoldIdInUse(u64),
     // Requests sent to the wrong member.
     NotLeader,
     NotForLearner,
@@ -122,7 +130,10 @@ pub enum RpcError {
     NotALearner,
     LearnerNotReady,
     // Failures that a retry may resolve.
+    /// The call was rejected because the member has no leader.
     NoLeader,
+    /// A call in progress was ended because the member has lost its leader.
+    LeaderLost,
     Stopped,
     TooManyRequests,
     RateLimited(Arc<str>),
@@ -148,7 +159,10 @@ pub enum RpcError {
     AuthFailed,
     NoPasswordUser,
     PasswordTooLong,
+    /// The call has no credentials.
     UserEmpty,
+    /// The user to be added has no name.
+    NewUserEmpty,
     UserExists,
     UserNotFound,
     RoleEmpty,
@@ -158,6 +172,8 @@ pub enum RpcError {
     PermissionNotGiven,
     PermissionNotGranted,
     PermissionDenied,
+    /// The user may not write session keys.
+    SessionDenied,
     InvalidAuthManagement,
     RootUserMissing,
     RootRoleMissing,
@@ -230,6 +246,10 @@ impl RpcError {
             Self::MissingHoldTarget => (
                 InvalidArgument,
                 "baton: say what to hold: name a `lock`, `semaphore`, `election`, `queue`, `service`, `group` or `once`",
+            ),
+            Self::TokenWithoutSession => (
+                InvalidArgument,
+                "baton: `fencing_token` is set without `session`: to resume a hold, pass both from its last response",
             ),
             Self::NoElection => (
                 InvalidArgument,
@@ -413,6 +433,18 @@ impl RpcError {
                 Unimplemented,
                 "baton: `client_renews` and `abandon` are unavailable until all members are upgraded",
             ),
+            Self::InvalidSessionRequest(_) => (InvalidArgument, "baton: invalid request"),
+            Self::SessionsUnsupported => (
+                Unimplemented,
+                "baton: client-renewed sessions are unavailable until all members are upgraded",
+            ),
+            Self::StaleHoldId(_) => (Aborted, "baton: stale hold ID"),
+            Self::HoldIdInUse(_) => (FailedPrecondition, "baton: hold ID in use"),
+            Self::SessionDenied => (
+                PermissionDenied,
+                "baton: permission denied: a session needs read and write permission on the key baton.recipes/sessions, which \
+                 `batonctl role grant-recipe` grants",
+            ),
             Self::QueueFull => (
                 ResourceExhausted,
                 "baton: the queue has no room for this: the push would exceed the capacity in the queue's policy or in the request",
@@ -447,7 +479,7 @@ impl RpcError {
                 FailedPrecondition,
                 "etcdserver: can only promote a learner member which is in sync with leader",
             ),
-            Self::NoLeader => (Unavailable, "etcdserver: no leader"),
+            Self::NoLeader | Self::LeaderLost => (Unavailable, "etcdserver: no leader"),
             Self::Stopped => (Unavailable, "etcdserver: server stopped"),
             // etcd declares ResourceExhausted but sends Unknown; clients match the message.
             Self::TooManyRequests => (Unknown, "etcdserver: too many requests"),
@@ -512,7 +544,9 @@ impl RpcError {
                 InvalidArgument,
                 "baton: the password is longer than 72 bytes, the limit of bcrypt",
             ),
-            Self::UserEmpty => (InvalidArgument, "etcdserver: user name is empty"),
+            Self::UserEmpty | Self::NewUserEmpty => {
+                (InvalidArgument, "etcdserver: user name is empty")
+            }
             Self::UserExists => (FailedPrecondition, "etcdserver: user name already exists"),
             Self::UserNotFound => (FailedPrecondition, "etcdserver: user name not found"),
             Self::RoleEmpty => (InvalidArgument, "etcdserver: role name is empty"),
@@ -554,10 +588,11 @@ impl RpcError {
         if matches!(self, Self::QuotaExceeded(_) | Self::RateLimited(_)) {
             return self.into();
         }
+        let reason = self.reason();
         let status = Status::from(self);
         match status.code() {
             Code::Unavailable => status,
-            _ => Status::unknown(status.message()),
+            _ => with_reason(Status::unknown(status.message()), reason),
         }
     }
 }
@@ -565,7 +600,8 @@ impl RpcError {
 impl From<RpcError> for Status {
     fn from(error: RpcError) -> Self {
         let (code, text) = error.wire();
-        match error {
+        let reason = error.reason();
+        let status = match error {
             RpcError::NotHeld(why) => Self::new(code, write_guard_message(&why)),
             RpcError::QuotaExceeded(why) => Self::new(code, format!("{text}: {why}")),
             RpcError::InvalidQuota(why) | RpcError::RateLimited(why) => {
@@ -575,7 +611,21 @@ impl From<RpcError> for Status {
             RpcError::InvalidQueueRequest(why)
             | RpcError::InvalidQueueKeys(why)
             | RpcError::PartlyApplied(why) => Self::new(code, format!("{text}: {why}")),
-            RpcError::InvalidRate(why) => Self::new(code, format!("{text}: {why}")),
+            RpcError::InvalidRate(why) | RpcError::InvalidSessionRequest(why) => {
+                Self::new(code, format!("{text}: {why}"))
+            }
+            RpcError::StaleHoldId(id) => Self::new(
+                code,
+                format!(
+                    "{text} {id}: the session has ended a hold with this or a higher ID; retry with a new ID"
+                ),
+            ),
+            RpcError::HoldIdInUse(id) => Self::new(
+                code,
+                format!(
+                    "{text}: hold {id} of this session is for another resource; give each hold its own ID"
+                ),
+            ),
             RpcError::InvalidTask(name) => Self::new(
                 code,
                 format!("{text} {name:?}: `once` must not be empty or contain \"/\""),
@@ -600,7 +650,8 @@ impl From<RpcError> for Status {
                 Self::new(code, format!("{text}: choose a name other than {name:?}"))
             }
             _ => Self::new(code, text),
-        }
+        };
+        with_reason(status, reason)
     }
 }
 

@@ -7,7 +7,7 @@ use baton_proto::log::Caller;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tonic::Request;
-use tonic::metadata::MetadataMap;
+use tonic::metadata::{MetadataMap, MetadataValue};
 
 use super::error::RpcError;
 use super::{Context, rate_limit};
@@ -132,6 +132,11 @@ pub fn requires_leader(metadata: &MetadataMap) -> bool {
         .is_some_and(|value| value.as_encoded_bytes() == b"true")
 }
 
+/// Makes a call behave as if its client [required a leader](requires_leader).
+pub(crate) fn require_leader(metadata: &mut MetadataMap) {
+    metadata.insert(REQUIRE_LEADER, MetadataValue::from_static("true"));
+}
+
 /// Resolves with the error that must end an open stream: the server is stopping, or a required leader has been missing for three
 /// election timeouts.
 pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
@@ -147,7 +152,7 @@ pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
     let mut stopping = core.stopping();
     tokio::select! {
         _ = stopping.wait_for(|stopping| *stopping) => RpcError::Stopped,
-        () = leader_lost => RpcError::NoLeader,
+        () = leader_lost => RpcError::LeaderLost,
     }
 }
 

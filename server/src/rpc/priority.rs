@@ -33,6 +33,8 @@ pub(super) fn of<T: Any>(request: &T) -> Option<Priority> {
     }
     if is_one_of!(
         Streaming<pb::LeaseKeepAliveRequest>,
+        v1::RenewSessionRequest,
+        v1::WatchSessionRequest,
         v1::ExtendJobRequest,
         v1::ExtendJobsRequest,
     ) {
@@ -43,6 +45,8 @@ pub(super) fn of<T: Any>(request: &T) -> Option<Priority> {
         v3lockpb::UnlockRequest,
         v3electionpb::ResignRequest,
         v1::ReleaseRequest,
+        v1::ReleaseHoldRequest,
+        v1::CloseSessionRequest,
         v1::HandOverRequest,
         v1::AcknowledgeJobRequest,
         v1::AcknowledgeJobsRequest,

@@ -95,9 +95,14 @@ pub fn session(lease: i64) -> String {
     format!("{SESSIONS}{}", LeaseHex(lease))
 }
 
+/// Returns the directory of a session's lanes and its other private keys.
+pub fn lanes(lease: i64) -> String {
+    format!("{LANES}{}", LeaseHex(lease))
+}
+
 /// Returns the key of one of a session's deduplication lanes.
 pub fn lane(lease: i64, lane: u64) -> String {
-    format!("{LANES}{}/{lane:016x}", LeaseHex(lease))
+    format!("{}/{lane:016x}", lanes(lease))
 }
 
 /// The resource name with which the wait-for graph reports that a session waits for its [`nested`] command.
@@ -105,7 +110,7 @@ pub const NESTED_COMMAND: &str = "baton.recipes/nested-command";
 
 /// Returns the directory of a session's [`nested`] keys. It is among the lanes, so permissions on session keys cover it.
 pub fn nested_directory(ancestor: i64) -> String {
-    format!("{LANES}{}/nested", LeaseHex(ancestor))
+    format!("{}/nested", lanes(ancestor))
 }
 
 /// Returns the key that records that the session `ancestor` releases nothing until the session `descendant` has finished.

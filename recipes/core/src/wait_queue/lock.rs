@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <name>/<lease>                      exclusive: holds when no key in <name>/ is older
+//! <name>/+writers/<number>/<lease>    exclusive, for a client-renewed session that is already in the queue
 //! <name>/+readers/<number>/<lease>    shared: holds when no exclusive key is older
 //! ```
 //!
@@ -28,6 +29,14 @@ pub const MULTI_LOCK_MAX: usize = 60;
 /// The segment under which readers wait. `+` sorts before `-` and the digits, so all exclusive waiters form one range.
 pub const READERS: &str = "+readers";
 
+/// The segment under which a session's further exclusive holds wait. It sorts after [`READERS`].
+pub const WRITERS: &str = "+writers";
+
+/// Returns the key of a numbered writer.
+pub(super) fn writer(name: &str, number: u32, lease: i64) -> Bytes {
+    format!("{name}/{WRITERS}/{number}/{}", keys::LeaseHex(lease)).into()
+}
+
 /// Returns the directory of a lock's readers.
 pub fn readers(name: &[u8]) -> Vec<u8> {
     [name, b"/", READERS.as_bytes()].concat()
@@ -47,9 +56,18 @@ pub fn exclusive_ranges(name: &[u8]) -> [Range; 2] {
 
 /// Returns the lock's name if `directory` is that of a reader's key, `<name>/+readers/<number>`.
 pub fn read_lock_of(directory: &str) -> Option<&str> {
-    let (readers, number) = directory.rsplit_once('/')?;
+    numbered_lock_of(directory, READERS)
+}
+
+/// Returns the lock's name if `directory` is that of a numbered writer's key, `<name>/+writers/<number>`.
+pub fn write_lock_of(directory: &str) -> Option<&str> {
+    numbered_lock_of(directory, WRITERS)
+}
+
+fn numbered_lock_of<'a>(directory: &'a str, segment: &str) -> Option<&'a str> {
+    let (numbered, number) = directory.rsplit_once('/')?;
     number.parse::<u32>().ok()?;
-    readers.strip_suffix(READERS)?.strip_suffix('/')
+    numbered.strip_suffix(segment)?.strip_suffix('/')
 }
 
 /// Whether `key` has the form of a reader's key of the lock `name`.

@@ -43,6 +43,12 @@ impl Position {
         Self::new(name, keys::waiter(name, lease), Rule::Exclusive)
     }
 
+    /// The position of an exclusive waiter whose session already has the key of [`exclusive`](Self::exclusive).
+    pub fn numbered(name: &str, lease: i64, number: u32) -> Self {
+        let key = lock::writer(name, number, lease);
+        Self::new(name.as_bytes(), key, Rule::Exclusive)
+    }
+
     /// The position of a reader. `number` distinguishes the readers of one session.
     pub fn shared(name: &str, lease: i64, number: u32) -> Self {
         let key = lock::reader(name, number, lease);
@@ -82,7 +88,8 @@ impl Position {
         } else if let Some(name) = lock::read_lock_of(directory) {
             (name, Rule::Shared)
         } else {
-            (directory, Rule::Exclusive)
+            let name = lock::write_lock_of(directory).unwrap_or(directory);
+            (name, Rule::Exclusive)
         };
         let key = Bytes::copy_from_slice(key);
         Some(Self::new(queue.as_bytes(), key, rule))
@@ -137,6 +144,7 @@ mod tests {
         let number = semaphore::Number::Server(3);
         for position in [
             Position::exclusive(b"a/b", 31),
+            Position::numbered("a/b", 31, 3),
             Position::shared("a/b", 31, 3),
             Position::candidate("a/b", 7, 31),
             Position::permits(&keys::semaphore("line"), 31, number, request),

@@ -11,13 +11,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::capabilities;
 use crate::base::ack_timeout::AckTimeout;
 use crate::base::core_thread::pausable;
 use crate::coordination::hold::Hold;
 use crate::coordination::job_queue::{Queue, manage, poll, visibility};
 use crate::coordination::{
-    Coordinator, barrier, check_segment, counter, discovery, follow, history, latch, quotas,
-    rate_limiter, run_once, schedule, write_guards,
+    Coordinator, barrier, check_segment, client_session, counter, discovery, follow, history,
+    latch, leader_stream, quotas, rate_limiter, run_once, schedule, write_guards,
 };
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
@@ -99,6 +100,90 @@ macro_rules! spawn_stream {
 
 #[tonic::async_trait]
 impl pb::baton_server::Baton for Baton {
+    async fn get_capabilities(
+        &self,
+        _: Request<pb::GetCapabilitiesRequest>,
+    ) -> Result<Response<pb::Capabilities>, Status> {
+        Ok(Response::new(capabilities::of(&self.coordinator.rpc)))
+    }
+
+    async fn open_session(
+        &self,
+        request: Request<pb::OpenSessionRequest>,
+    ) -> Result<Response<pb::OpenSessionResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = client_session::open(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn renew_session(
+        &self,
+        request: Request<pb::RenewSessionRequest>,
+    ) -> Result<Response<pb::RenewSessionResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = client_session::renew(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn close_session(
+        &self,
+        request: Request<pb::CloseSessionRequest>,
+    ) -> Result<Response<pb::CloseSessionResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = client_session::close(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn acquire(
+        &self,
+        request: Request<pb::AcquireRequest>,
+    ) -> Result<Response<pb::HoldStatus>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = client_session::acquire(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn release_hold(
+        &self,
+        request: Request<pb::ReleaseHoldRequest>,
+    ) -> Result<Response<pb::ReleaseHoldResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = client_session::release(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    type WatchSessionStream = ReceiverStream<Result<pb::WatchSessionResponse, Status>>;
+
+    async fn watch_session(
+        &self,
+        mut request: Request<pb::WatchSessionRequest>,
+    ) -> Result<Response<Self::WatchSessionStream>, Status> {
+        // A member that is cut off would never report a grant.
+        metadata::require_leader(request.metadata_mut());
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        Ok(spawn_stream!(end, |responses| client_session::watch(
+            &coordinator,
+            &caller,
+            request.into_inner(),
+            &responses
+        )))
+    }
+
+    type ObserveElectionStream = ReceiverStream<Result<pb::ObserveElectionResponse, Status>>;
+
+    async fn observe_election(
+        &self,
+        request: Request<pb::ObserveElectionRequest>,
+    ) -> Result<Response<Self::ObserveElectionStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        Ok(spawn_stream!(end, |responses| leader_stream::observe(
+            &coordinator,
+            &caller,
+            request.into_inner(),
+            &responses
+        )))
+    }
+
     type HoldStream = ReceiverStream<Result<pb::HoldResponse, Status>>;
 
     async fn hold(

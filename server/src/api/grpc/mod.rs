@@ -6,6 +6,7 @@
 mod auth;
 mod auth_interceptor;
 mod baton;
+mod capabilities;
 mod cluster;
 mod election;
 mod health;

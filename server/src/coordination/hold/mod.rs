@@ -26,17 +26,18 @@ use tonic::Status;
 use super::acquire::{Kind, Waiting};
 use super::job_queue::ClaimedJob;
 use super::presence::Registration;
+use super::release_requests::ReleaseRequests;
 use super::retention::Retention;
 use super::session::{ENDED, Session};
-use super::wait_queue::{self, ChangeListener, Position, WaitError, Waiter};
+use super::wait_queue::{self, Position, WaitError, Waiter};
 use super::{Coordinator, run_once};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::base::core_thread::pausable;
 use crate::core::admission::pair_cost;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
-use target::Target;
+
+pub(super) use target::Target;
 
 /// Interval at which a waiter is sent its position, if that has changed.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -106,6 +107,7 @@ impl Acquired {
 fn lost(reason: &str) -> Event {
     Event::Lost(pb::Lost {
         reason: reason.to_owned(),
+        ..pb::Lost::default()
     })
 }
 
@@ -397,29 +399,13 @@ impl Hold {
         responses: &Responses,
         fencing_token: i64,
     ) -> RpcError {
-        let core = self.coordinator.core();
         let keys = self.target.release_requests(self.session.lease);
-        let changes = ChangeListener::of_keys(core, keys.iter().cloned());
-        // Requests older than the fencing token were meant for an earlier hold of this session.
-        let mut reported = vec![fencing_token; keys.len()];
+        let mut requests = ReleaseRequests::new(self.coordinator.core(), keys, fencing_token);
         loop {
-            for (key, reported) in keys.iter().zip(&mut reported) {
-                let asked = core.state().read().mod_revision(key);
-                if asked.is_none_or(|asked| asked <= *reported) {
-                    continue;
-                }
-                let request = match scan::pair(core, key).await {
-                    Ok(request) => request,
-                    Err(error) => return error.into(),
-                };
-                if let Some(request) = request {
-                    *reported = request.mod_revision;
-                    let reason = String::from_utf8_lossy(&request.value).into_owned();
-                    let asked = pb::ReleaseRequested { reason };
-                    self.send(responses, Event::ReleaseRequested(asked)).await;
-                }
+            match requests.next().await {
+                Ok(asked) => self.send(responses, Event::ReleaseRequested(asked)).await,
+                Err(error) => return error,
             }
-            changes.next().await;
         }
     }
 

@@ -17,7 +17,7 @@ use crate::coordination::{check_lock, check_name, run_once};
 use crate::rpc::error::RpcError;
 
 /// The resource that a call acquires.
-pub(super) enum Target {
+pub(crate) enum Target {
     /// Sorted, without duplicates.
     Locks {
         names: Vec<String>,
@@ -40,7 +40,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    pub(super) fn parse(request: &mut pb::HoldRequest) -> Result<Self, RpcError> {
+    pub(crate) fn parse(request: &mut pb::HoldRequest) -> Result<Self, RpcError> {
         let pb::HoldRequest {
             read,
             permits,
@@ -118,7 +118,7 @@ impl Target {
     }
 
     /// Returns the positions that a session takes. `number` distinguishes its shared holds.
-    pub(super) fn positions(&self, lease: i64, number: u32) -> Vec<Position> {
+    pub(crate) fn positions(&self, lease: i64, number: u32) -> Vec<Position> {
         match self {
             Self::Locks { names, is_read } => {
                 let position = |name: &String| match is_read {
@@ -142,7 +142,7 @@ impl Target {
     }
 
     /// Returns the keys that the caller must be allowed to write.
-    pub(super) fn keys(&self, lease: i64) -> Vec<Bytes> {
+    pub(crate) fn keys(&self, lease: i64) -> Vec<Bytes> {
         let other = match self {
             Self::Presence(presence) => Some(presence.key.clone()),
             _ => self.leader_key(lease),
@@ -155,7 +155,7 @@ impl Target {
     }
 
     /// Returns the key with which a candidate with a priority will lead. It waits with a key under `baton.recipes/`.
-    pub(super) fn leader_key(&self, lease: i64) -> Option<Bytes> {
+    pub(crate) fn leader_key(&self, lease: i64) -> Option<Bytes> {
         match self {
             Self::Leadership {
                 name,
@@ -166,7 +166,7 @@ impl Target {
     }
 
     /// Returns the keys that carry release requests for the holder.
-    pub(super) fn release_requests(&self, lease: i64) -> Vec<Bytes> {
+    pub(crate) fn release_requests(&self, lease: i64) -> Vec<Bytes> {
         match self {
             Self::Locks { names, .. } => {
                 let requests = names.iter().map(|name| release_request(name, lease));
@@ -178,7 +178,7 @@ impl Target {
         }
     }
 
-    pub(super) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Locks { .. } | Self::Permits { .. } | Self::Presence(_) => Kind::Lock,
             Self::Leadership { .. } => Kind::Election,

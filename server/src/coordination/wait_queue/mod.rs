@@ -51,14 +51,14 @@ use deadlock::Searches;
 use enqueue::Enqueue;
 use foreign_keys::ForeignKeys;
 use key_refs::KeyRefs;
-use position::{blocker, if_free, queue_of};
+use position::{blocker, queue_of};
 use revision_age::RevisionAges;
 use semaphore::Turnstiles;
 
 pub use baton_recipes_core::wait_queue::Position;
 pub use change_listener::ChangeListener;
 pub use key_refs::{Claim, KeyRef};
-pub use position::{first_created, resumed};
+pub use position::{first_created, if_free, resumed};
 pub use semaphore::limit_of;
 pub use wait_graph::Wait;
 pub use waiter::{WaitError, Waiter};

@@ -66,7 +66,7 @@ pub(super) fn blocker<'a>(
 }
 
 /// Conditions under which a new waiter acquires, or a new candidate leads, without waiting. Permits must be counted instead.
-pub(super) fn if_free(position: &Position) -> Vec<Compare> {
+pub fn if_free(position: &Position) -> Vec<Compare> {
     match position.rule {
         Rule::Exclusive => vec![if_empty(position.queue.clone())],
         Rule::Shared => lock::exclusive_ranges(position.directory())

@@ -171,15 +171,27 @@ impl WaitQueues {
     pub(super) async fn if_permits_free(
         &self,
         position: &Position,
-        mut request: Request,
+        request: Request,
         conflicts: u32,
     ) -> Result<Option<Compare>, WaitError> {
-        let semaphore = position.name();
-        request.limit = self.limit(&semaphore).await?.unwrap_or(request.limit);
+        let (request, taken, revision) = self.count_permits(position, request).await?;
+        Ok(request.if_room(&position.name(), taken, revision, conflicts))
+    }
+
+    /// Checks that enough permits are free for a new waiter. Returns the request with the stored limit, the permits that are
+    /// taken, and the revision at which they were counted.
+    ///
+    /// # Errors
+    /// [`WaitError::NotFree`], or the limit is too low or cannot be read.
+    pub async fn count_permits(
+        &self,
+        position: &Position,
+        mut request: Request,
+    ) -> Result<(Request, u64, i64), WaitError> {
+        request.limit = self.limit(&position.name()).await?.unwrap_or(request.limit);
         let state = self.core.state().read();
         let taken = taken_if_fits(&state, position, i64::MAX, request)?;
-        let taken = taken.ok_or(WaitError::NotFree)?;
-        Ok(request.if_room(&semaphore, taken, state.revision(), conflicts))
+        Ok((request, taken.ok_or(WaitError::NotFree)?, state.revision()))
     }
 
     /// Reads the limit of a semaphore, if it has one.

@@ -9,6 +9,9 @@ use super::key_refs::KeyRef;
 use crate::core::ProposeError;
 use crate::core::scan::ScanError;
 
+/// Create revision of a waiter that has not joined.
+const HYPOTHETICAL: i64 = i64::MAX - 1;
+
 /// A waiter or holder. Dropping it deletes its keys, unless they are [kept](Self::keep).
 #[derive(Debug)]
 pub struct Waiter {
@@ -28,9 +31,14 @@ pub struct Waiter {
 impl Waiter {
     /// A waiter without keys at the end of each queue, for checking a failed try-lock for deadlock.
     pub fn hypothetical(positions: Vec<Position>) -> Self {
+        Self::existing(positions, HYPOTHETICAL)
+    }
+
+    /// A waiter whose keys belong to a client-renewed session. Dropping it deletes nothing.
+    pub fn existing(positions: Vec<Position>, create_revision: i64) -> Self {
         Self {
-            create_revision: i64::MAX - 1,
-            entered_at: 0,
+            create_revision,
+            entered_at: create_revision,
             is_first: false,
             positions,
             refs: Vec::new(),
@@ -39,7 +47,12 @@ impl Waiter {
     }
 
     pub(super) fn is_hypothetical(&self) -> bool {
-        self.refs.is_empty()
+        self.create_revision == HYPOTHETICAL
+    }
+
+    /// Returns its position in each queue.
+    pub fn positions(&self) -> &[Position] {
+        &self.positions
     }
 
     /// Returns its key in each queue.

@@ -1,0 +1,113 @@
+//! Client-renewed sessions, whose holds outlive any connection.
+//!
+//! All of a session is in the store ([`baton_recipes_core::session_holds`]), so any member serves any of its calls. No member
+//! ends a hold on its own, not even after a failed call: a concurrent retry may already have told the client that it holds.
+
+mod acquire;
+mod release;
+mod status;
+mod watch;
+
+use baton_proto::etcdserverpb::LeaseRevokeRequest;
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_recipes_core::priority::Priority;
+use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX};
+
+use super::Coordinator;
+use super::session::Session;
+use crate::base::feature_level::{self, WITH_SESSIONS};
+use crate::core::admission::txn_cost;
+use crate::rpc::error::RpcError;
+
+pub(crate) use acquire::acquire;
+pub(crate) use release::release;
+pub(crate) use watch::watch;
+
+/// Grants a lease and writes the keys that make it a session.
+pub(crate) async fn open(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::OpenSessionRequest,
+) -> Result<pb::OpenSessionResponse, RpcError> {
+    if request.label.len() > LABEL_BYTES_MAX {
+        let size = request.label.len();
+        let why = format!("`label` has {size} bytes, but the maximum is {LABEL_BYTES_MAX}");
+        return Err(RpcError::InvalidSessionRequest(why.into()));
+    }
+    let core = coordinator.core();
+    let is_supported = || feature_level::of_cluster(&core.state().read()) >= WITH_SESSIONS;
+    if !is_supported() {
+        // This member may lag.
+        core.read_barrier().await?;
+        if !is_supported() {
+            return Err(RpcError::SessionsUnsupported);
+        }
+    }
+    let session = Session::open(coordinator, caller, 0, request.ttl_ms).await?;
+    let txn = session_holds::open(session.lease, request.label.into());
+    let cost = txn_cost(&txn);
+    let written = coordinator
+        .rpc
+        .write_planned(caller, txn, Priority::Acquire, cost);
+    if let Err(error) = written.await {
+        coordinator.wait_queues.end_session(session.lease);
+        return Err(match error {
+            RpcError::PermissionDenied => RpcError::SessionDenied,
+            error => error,
+        });
+    }
+    Ok(pb::OpenSessionResponse {
+        session: session.lease,
+        ttl_ms: millis(session.ttl),
+        safe_ms: millis(session.safe_after_renewal()),
+    })
+}
+
+/// Renews a session. Must not wait for the state's lock: see [`crate::base::core_thread`].
+pub(crate) async fn renew(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::RenewSessionRequest,
+) -> Result<pb::RenewSessionResponse, RpcError> {
+    let session = Session::open(coordinator, caller, check_session(request.session)?, 0).await?;
+    Ok(pb::RenewSessionResponse {
+        safe_ms: millis(session.safe_after_renewal()),
+    })
+}
+
+/// Revokes a session's lease, which deletes all of its keys.
+pub(crate) async fn close(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::CloseSessionRequest,
+) -> Result<pb::CloseSessionResponse, RpcError> {
+    let id = check_session(request.session)?;
+    let revoke = LeaseRevokeRequest { id };
+    match coordinator.rpc.write(caller, revoke).await {
+        Ok(_) | Err(RpcError::LeaseNotFound) => Ok(pb::CloseSessionResponse {}),
+        Err(error) => Err(error),
+    }
+}
+
+fn check_session(session: i64) -> Result<i64, RpcError> {
+    match session {
+        0 => Err(RpcError::InvalidSessionRequest(
+            "`session` is required: pass the ID that OpenSession returned".into(),
+        )),
+        session => Ok(session),
+    }
+}
+
+fn check_id(id: u64) -> Result<u64, RpcError> {
+    match id {
+        0 => Err(RpcError::InvalidSessionRequest(
+            "`id` is required: number the holds of a session from 1".into(),
+        )),
+        id => Ok(id),
+    }
+}
+
+fn millis(duration: std::time::Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
