@@ -1,0 +1,158 @@
+"""The conformance driver of the asyncio API."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import sys
+import threading
+import time
+import traceback
+from typing import Any
+
+import protocol
+from protocol import Command, emit, reporting
+
+import baton
+
+
+class Driver:
+    def __init__(self, client: baton.aio.Client) -> None:
+        self.client = client
+        self.holds: dict[int, Any] = {}
+        self.inboxes: dict[int, asyncio.Queue[Command]] = {}
+        self.tasks: dict[int, asyncio.Task[None]] = {}
+
+    async def serve(self) -> None:
+        reader = asyncio.StreamReader()
+        await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
+        async for line in reader:
+            command = json.loads(line)
+            if command["op"] == "nest":
+                self.inboxes[command["work"]].put_nowait(command)
+            else:
+                self.tasks[command["id"]] = asyncio.create_task(self.execute(command))
+        os._exit(0)
+
+    async def execute(self, command: Command) -> None:
+        with reporting(command) as fields:
+            fields.update(await getattr(self, "op_" + command["op"])(command) or {})
+        del self.tasks[command["id"]]
+
+    def begin(self, command: Command, held: Any) -> int:
+        number = next(protocol.work_numbers)
+        self.holds[number], self.inboxes[number] = held, asyncio.Queue()
+        protocol.started(command, number, held)
+        return number
+
+    async def work(self, command: Command, held: baton.aio.Hold | baton.aio.Job) -> None:
+        number = self.begin(command, held)
+        signalled = False
+        while True:
+            try:
+                order = await self.inboxes[number].get()
+            except asyncio.CancelledError:
+                if command.get("blind") or not held.lost.is_set():
+                    raise
+                if not signalled:
+                    emit(command, "signal", work=number)
+                signalled = True
+                continue
+            if order["op"] == "finish":
+                return protocol.conclude(order["outcome"], held)
+            with reporting(order):
+                async with self.client.lock(order["name"]):
+                    pass
+
+    async def op_lock(self, command: Command) -> None:
+        async with self.client.lock(command["name"], timeout=protocol.timeout_of(command)) as held:
+            await self.work(command, held)
+
+    async def op_acquire(self, command: Command) -> None:
+        lock = self.client.lock(command["name"])
+        await lock.acquire()
+        self.begin(command, lock.held)
+
+    async def op_release(self, command: Command) -> None:
+        await self.holds[command["work"]].release()
+
+    async def op_finish(self, command: Command) -> None:
+        self.inboxes[command["work"]].put_nowait(command)
+
+    async def op_check(self, command: Command) -> None:
+        time.sleep(command.get("stall_ms", 0) / 1000)  # noqa: ASYNC251 (the scenario blocks the loop)
+        self.holds[command["work"]].check()
+
+    async def op_put(self, command: Command) -> None:
+        await self.holds[command["work"]].put(command["key"], command["value"])
+
+    async def op_lead(self, command: Command) -> None:
+        await self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])
+
+    async def op_observe(self, command: Command) -> None:
+        async for leader in self.client.election(command["name"]).observe():
+            protocol.emit_leader(command, leader)
+
+    async def op_push(self, command: Command) -> None:
+        await self.client.queue(command["queue"]).push(command["payload"])
+
+    async def op_work(self, command: Command) -> None:
+        with contextlib.suppress(asyncio.CancelledError):
+            await self.client.queue(command["queue"]).work(
+                lambda job: self.work(command, job),
+                concurrency=command["concurrency"],
+                grace=command["grace_ms"] / 1000,
+                on_error=lambda error: emit(command, "error", **protocol.describe(error)),
+            )
+
+    async def op_cancel(self, command: Command) -> None:
+        if target := self.tasks.get(command["target"]):
+            target.cancel()
+
+    async def op_close(self, command: Command) -> None:
+        await self.client.close()
+
+    async def op_stats(self, command: Command) -> dict[str, int]:
+        return {"tasks": len(asyncio.all_tasks()) + threading.active_count()}
+
+    async def op_fork(self, command: Command) -> None:
+        if child := os.fork():
+            if not command.get("linger"):
+                while not (ended := os.waitpid(child, os.WNOHANG))[0]:  # noqa: ASYNC110, ASYNC222 (does not block)
+                    await asyncio.sleep(0.02)
+                protocol.expect_success(ended[1])
+            return
+        try:
+            if command.get("linger"):
+                time.sleep(120)  # noqa: ASYNC251 (the child must not return to the parent's loop)
+            asyncio.run(self.in_child(self.holds[command["work"]]))
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+        os._exit(0)
+
+    async def in_child(self, held: baton.aio.Hold) -> None:
+        protocol.expect_lost(held)
+        with contextlib.suppress(baton.Lost):
+            await held.release()
+        await self.client.close()
+
+    async def op_misspell(self, command: Command) -> None:
+        async with self.client.lock("misspelt", timout=1):  # type: ignore[call-arg]
+            pass
+
+
+def main() -> None:
+    try:
+        client = baton.aio.Client()
+    except baton.BatonError as error:
+        emit({}, "ready", **protocol.describe(error))
+        return
+    emit({}, "ready")
+    asyncio.run(Driver(client).serve())
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,175 @@
+"""The conformance driver of the threaded API."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import queue
+import signal
+import sys
+import threading
+import time
+import traceback
+from typing import Any
+
+import protocol
+from protocol import Command, emit, reporting
+
+import baton
+
+
+class Driver:
+    def __init__(self, client: baton.Client) -> None:
+        self.client = client
+        self.holds: dict[int, Any] = {}
+        self.inboxes: dict[int, queue.SimpleQueue[Command]] = {}
+        self.workers: dict[int, queue.SimpleQueue[baton.Worker]] = {}
+        # Only the main thread receives KeyboardInterrupt, so it runs the cancellable commands.
+        self.for_main: queue.SimpleQueue[Command] = queue.SimpleQueue()
+        self.interruptible: int | None = None
+        self.cancelled: set[int] = set()
+
+    def serve(self) -> None:
+        signal.signal(signal.SIGINT, self.interrupt)
+        threading.Thread(target=self.read_commands, daemon=True).start()
+        while True:
+            self.execute(self.for_main.get())
+
+    def interrupt(self, *_: object) -> None:
+        if self.interruptible in self.cancelled:
+            self.interruptible = None
+            raise KeyboardInterrupt
+
+    def read_commands(self) -> None:
+        for line in sys.stdin:
+            command = json.loads(line)
+            if command["op"] == "work":
+                self.workers[command["id"]] = queue.SimpleQueue()
+            if command.get("cancellable"):
+                self.for_main.put(command)
+            elif command["op"] == "nest":
+                self.inboxes[command["work"]].put(command)
+            else:
+                threading.Thread(target=self.execute, args=(command,), daemon=True).start()
+        os._exit(0)
+
+    def execute(self, command: Command) -> None:
+        with reporting(command) as fields:
+            fields.update(getattr(self, "op_" + command["op"])(command) or {})
+
+    def begin(self, command: Command, held: Any) -> int:
+        number = next(protocol.work_numbers)
+        self.holds[number], self.inboxes[number] = held, queue.SimpleQueue()
+        protocol.started(command, number, held)
+        return number
+
+    def work(self, command: Command, held: baton.Hold | baton.Job) -> None:
+        number = self.begin(command, held)
+        running = True
+        if not command.get("blind"):
+            held.on_lost(lambda: emit(command, "signal", work=number) if running else None)
+        while (order := self.inboxes[number].get())["op"] == "nest":
+            with reporting(order), self.client.lock(order["name"]):
+                pass
+        running = False
+        protocol.conclude(order["outcome"], held)
+
+    def op_lock(self, command: Command) -> None:
+        try:
+            if command.get("cancellable"):
+                self.interruptible = command["id"]
+                self.interrupt()
+            with self.client.lock(command["name"], timeout=protocol.timeout_of(command)) as held:
+                if command.get("cancellable"):
+                    self.interruptible = None
+                self.work(command, held)
+        finally:
+            if command.get("cancellable"):
+                self.interruptible = None
+
+    def op_acquire(self, command: Command) -> None:
+        lock = self.client.lock(command["name"])
+        lock.acquire()
+        self.begin(command, lock.held)
+
+    def op_release(self, command: Command) -> None:
+        self.holds[command["work"]].release()
+
+    def op_finish(self, command: Command) -> None:
+        self.inboxes[command["work"]].put(command)
+
+    def op_check(self, command: Command) -> None:
+        time.sleep(command.get("stall_ms", 0) / 1000)
+        self.holds[command["work"]].check()
+
+    def op_put(self, command: Command) -> None:
+        self.holds[command["work"]].put(command["key"], command["value"])
+
+    def op_lead(self, command: Command) -> None:
+        self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])
+
+    def op_observe(self, command: Command) -> None:
+        for leader in self.client.election(command["name"]).observe():
+            protocol.emit_leader(command, leader)
+
+    def op_push(self, command: Command) -> None:
+        self.client.queue(command["queue"]).push(command["payload"])
+
+    def op_work(self, command: Command) -> None:
+        with self.client.queue(command["queue"]).worker(
+            lambda job: self.work(command, job),
+            concurrency=command["concurrency"],
+            grace=command["grace_ms"] / 1000,
+            on_error=lambda error: emit(command, "error", **protocol.describe(error)),
+        ) as worker:
+            self.workers[command["id"]].put(worker)
+            worker.wait()
+
+    def op_cancel(self, command: Command) -> None:
+        if command["target"] in self.workers:
+            threading.Thread(target=self.workers[command["target"]].get().stop, daemon=True).start()
+        else:
+            self.cancelled.add(command["target"])
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+
+    def op_close(self, command: Command) -> None:
+        self.client.close()
+
+    def op_stats(self, command: Command) -> dict[str, int]:
+        return {"tasks": threading.active_count()}
+
+    def op_fork(self, command: Command) -> None:
+        if child := os.fork():
+            if not command.get("linger"):
+                protocol.expect_success(os.waitpid(child, 0)[1])
+            return
+        try:
+            if command.get("linger"):
+                time.sleep(120)
+            protocol.expect_lost(self.holds[command["work"]])
+            with contextlib.suppress(baton.Lost):
+                self.holds[command["work"]].release()
+            self.client.close()
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+        os._exit(0)
+
+    def op_misspell(self, command: Command) -> None:
+        with self.client.lock("misspelt", timout=1):  # type: ignore[call-arg]
+            pass
+
+
+def main() -> None:
+    try:
+        client = baton.Client()
+    except baton.BatonError as error:
+        emit({}, "ready", **protocol.describe(error))
+        return
+    emit({}, "ready")
+    Driver(client).serve()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,182 @@
+"""The state of one client in one process: its transport, its current session and its background tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
+from . import wire
+from .config import Config, default_label
+from .session import CLEANUP_TIMEOUT, Entry, Session
+from .timing import Interrupted, Signal, Slots, backoff, now, wait_any
+from .transport import Request, Transport, log, request_id
+from .wire import Json
+
+# A short timeout limits the time in the wait queue, but still allows one round trip with a failover.
+_MIN_JOIN_TIMEOUT = 3.5
+
+
+class Engine:
+    """Runs on one event loop."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.transport = Transport(config)
+        # close() first stops workers and candidates, and then everything else.
+        self.stopping = Signal()
+        self.closed = Signal()
+        # The work that close() waits for: signals that fire at its end, each with its thread or task.
+        self.running: dict[Signal, object] = {}
+        # The holds of the open `with` blocks of each thread or task, outermost first.
+        self.blocks: dict[object, list[Entry]] = {}
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._session: Session | None = None
+        self._opening = Slots(1)
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._shutdown: asyncio.Task[None] | None = None
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Starts a task that close() cancels."""
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._reap)
+        return task
+
+    def _reap(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and task.exception():
+            log.error("a background task failed", exc_info=task.exception())
+
+    def ensure_open(self) -> None:
+        if self.closed.is_set():
+            raise Closed("the client is closed")
+        loop = asyncio.get_running_loop()
+        self._loop = self._loop or loop
+        if self._loop is not loop:
+            raise RuntimeError("the client belongs to another event loop: create one client per event loop")
+
+    async def send(self, request: Request) -> Json:
+        self.ensure_open()
+        return await self.transport.send(request)
+
+    async def read(self, path: str, body: Json) -> Json:
+        return await self.send(Request(path, body))
+
+    async def write(self, path: str, body: Json) -> Json:
+        return await self.send(Request(path, body, request_id(), write=True))
+
+    async def follow(self, path: str, body: Json, on_message: Callable[[Json], bool], *until: Signal) -> None:
+        await self.send(Request(path, body, until=until, on_message=on_message))
+
+    async def session(self, deadline: float, *until: Signal) -> Session:
+        """Returns the current session, and opens one if there is none."""
+        self.ensure_open()
+        if self._session and not self._session.error():
+            return self._session
+        if not await self._opening.acquire(deadline):
+            raise Unavailable(f"cannot open a session: {self.transport.describe_failures()}")
+        try:
+            if not self._session or self._session.error():
+                self._session = await self._open(deadline, *until)
+            return self._session
+        finally:
+            self._opening.release()
+
+    async def _open(self, deadline: float, *until: Signal) -> Session:
+        sent: list[float] = []
+        body = {"ttl_ms": wire.millis("ttl", self.config.ttl), "label": self.config.label or default_label()}
+        request = Request("/v1/session/open", body, deadline=deadline, until=until, on_send=lambda: sent.append(now()))
+        opened = await self.send(request)
+        self.ensure_open()
+        if not opened.get("session") or not opened.get("safe_ms"):
+            raise BatonError(f"the response to {request.path} describes no session: is the endpoint a Baton server?")
+        return Session(self.transport, self.spawn, opened, sent[-1], self.config.command_timeout)
+
+    async def acquire(self, body: Json, timeout: float | None, stop: Signal, parent: Entry | None = None) -> Entry:
+        """Returns a granted entry. On any other outcome, including cancellation, leaves nothing in the wait queue."""
+        kind, name = next(iter(body.items()))
+        expiry = math.inf if timeout is None else now() + timeout
+        deadline = now() + min(self.config.command_timeout, max(timeout or math.inf, _MIN_JOIN_TIMEOUT))
+        queued, failures = False, 0
+        while not stop.is_set():
+            entry, keep = None, False
+            try:
+                session = await self.session(deadline, stop)
+                entry = session.add_entry()
+                request = {**body, "no_wait": timeout == 0}
+                if parent and parent.session is session:
+                    request["parent"] = str(parent.id)
+                if not await session.join(entry, request, deadline, stop):
+                    continue
+                # Having reached the cluster, the wait outlasts any outage.
+                queued, deadline = True, expiry
+                await wait_any(expiry, entry.granted, entry.lost, entry.exceeds_limit, stop)
+                entry.check()
+                if entry.granted.is_set() and not stop.is_set():
+                    keep = True
+                    return entry
+                if entry.exceeds_limit.is_set():
+                    raise Conflict(f"semaphore {name!r} now has fewer permits than were requested", "CONFLICT")
+            except Interrupted:
+                pass
+            except Lost:
+                # A waiter whose session has ended joins again with the next one.
+                if not (entry and entry.session.error()):
+                    raise
+            except Unavailable:
+                if not queued:
+                    raise
+                await wait_any(min(expiry, now() + backoff(failures)), stop)
+                failures += 1
+            finally:
+                if entry and not keep:
+                    await entry.session.release(entry, hurry=True)
+            if queued and now() >= expiry and not stop.is_set():
+                raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
+        raise Closed("the client is closed")
+
+    async def close(self, owner: object) -> None:
+        """Shuts down, without waiting for work that runs in the calling thread or task."""
+        for finished, runs_in in self.running.items():
+            if runs_in == owner:
+                finished._set()
+        if self._shutdown is None:
+            self._shutdown = asyncio.ensure_future(self._close())
+        await wait_any(math.inf, self._shutdown)
+        self._shutdown.result()
+
+    async def _close(self) -> None:
+        self.stopping._set()
+        for finished in list(self.running):
+            await finished.wait()
+        self.closed._set()
+        if self._session:
+            self._session.end(Lost("the client was closed", "SESSION_EXPIRED"))
+            await self._session.close(min(CLEANUP_TIMEOUT, self.config.command_timeout))
+        self.transport.close()
+        while self._tasks:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.wait(self._tasks)
+        # Aborted connections close their sockets in later iterations of the loop.
+        for _ in range(3):
+            await asyncio.sleep(0)
+
+
+class EngineRef:
+    """Gives each process an engine of its own."""
+
+    def __init__(self, config: Config) -> None:
+        self._pid = os.getpid()
+        # Inherited engines are kept, because finalizing their tasks would act on the parent's event loop.
+        self._engines = [Engine(config)]
+
+    def __call__(self) -> Engine:
+        if self._pid != os.getpid() and not self._engines[-1].closed.is_set():
+            self._pid = os.getpid()
+            self._engines.append(Engine(self._engines[-1].config))
+        return self._engines[-1]

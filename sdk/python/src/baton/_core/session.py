@@ -1,0 +1,309 @@
+"""A client-renewed session, and the holds and job claims that depend on it."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from ..errors import BatonError, Busy, Conflict, Lost
+from . import wire
+from .timing import Interrupted, Signal, backoff, now, wait_any
+from .transport import ATTEMPT_TIMEOUT, KEEPALIVE, Request, Transport, log
+from .wire import Json
+
+Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
+
+# How long a caller that timed out or was cancelled waits for its cleanup, which then continues in the background.
+CLEANUP_TIMEOUT = 4.0
+# The loop's timers stop while the system is suspended, so the deadline is compared with the clock at least this often.
+_CLOCK_INTERVAL = 1.0
+
+
+class Tenure:
+    """Something that lasts at most as long as its session. `error` and `check` may be called from any thread."""
+
+    def __init__(self, session: Session) -> None:
+        self.session = session
+        self.token = 0
+        self.lost = Signal()
+        self.ended = False
+        self._error: Lost | None = None
+
+    def lose(self, error: Lost) -> None:
+        if self._error is None:
+            self._error = error
+            if self.session.inherited:
+                # The subscribers belong to the parent's event loop.
+                self.lost._callbacks.clear()
+            self.lost._set()
+
+    def error(self) -> Lost | None:
+        """Returns a new exception for the loss, if there was one while the application relied on the tenure."""
+        error = self._error or (None if self.ended else self.session.error())
+        return error and Lost(error.reason, error.code)
+
+    def check(self) -> None:
+        if error := self.error():
+            raise error
+        if self.ended:
+            raise Lost("the hold has been released", "RELEASED")
+
+    def end(self) -> None:
+        """Records that the application's work is over, so that a later loss does not count."""
+        if error := self.error():
+            self.lose(error)
+        self.ended = True
+
+
+class Entry(Tenure):
+    """A hold or a waiter."""
+
+    def __init__(self, session: Session, hold_id: int) -> None:
+        super().__init__(session)
+        self.id = hold_id
+        self.key = ""
+        self.granted = Signal()
+        self.exceeds_limit = Signal()
+        self.release_requested = Signal()
+        self.draining = False
+        self.updated = Signal()
+        # Whether the server may know the ID.
+        self.sent = False
+        self._streamed = False
+
+    def merge(self, status: Json, *, streamed: bool) -> None:
+        """Applies a status. Responses and stream events arrive in any order, so the state only moves forward."""
+        self.token = self.token or int(status.get("fencing_token", 0))
+        self.key = self.key or status.get("key", "")
+        if status.get("state") == "LOST":
+            loss = wire.loss(status.get("lost", {}))
+            self.session.note(loss)
+            self.lose(loss)
+            return
+        if "release_requested" in status:
+            self.release_requested._set()
+        if streamed or not self._streamed:
+            self.draining = bool(status.get("draining"))
+            self.updated._pulse()
+        self._streamed |= streamed
+        if status.get("state") == "HELD":
+            self.granted._set()
+        elif status.get("exceeds_limit"):
+            self.exceeds_limit._set()
+
+
+class Session:
+    """Renews one lease, follows the status of its holds, and releases them."""
+
+    def __init__(self, transport: Transport, spawn: Spawn, opened: Json, sent: float, command_timeout: float) -> None:
+        self.id = str(opened.get("session", 0))
+        self.ended = Signal()
+        self._transport = transport
+        self._spawn = spawn
+        self._command_timeout = command_timeout
+        self._ttl = int(opened.get("ttl_ms", 0)) / 1000
+        self._deadline = sent + int(opened.get("safe_ms", 0)) / 1000
+        self._pid = os.getpid()
+        self._error: Lost | None = None
+        self._last_id = 0
+        self._entries: dict[int, Entry] = {}
+        self._claims: dict[tuple[str, str, int], Tenure] = {}
+        self._undelivered: list[Entry] = []
+        self._vacated = Signal()
+        spawn(self._keep_deadline())
+        spawn(self._renew(sent))
+        spawn(self._watch())
+
+    @property
+    def inherited(self) -> bool:
+        return self._pid != os.getpid()
+
+    def error(self) -> Lost | None:
+        """Reads the clock and returns the cause of the session's end, if any. May be called from any thread."""
+        if self.inherited:
+            return Lost("the hold belongs to the parent of this forked process", "SESSION_EXPIRED")
+        if self._error is None and now() >= self._deadline:
+            # Stored, so that a renewal that is confirmed later cannot revive the session.
+            self._error = Lost("the session was not renewed before its deadline", "RENEWAL_FAILED")
+        return self._error
+
+    def end(self, error: Lost) -> None:
+        self._error = error = self._error or error
+        for tenure in [*self._entries.values(), *self._claims.values()]:
+            if not tenure.ended:
+                tenure.lose(error)
+        self.ended._set()
+
+    def note(self, error: BatonError) -> None:
+        """Ends the session if a response says that it has expired."""
+        if isinstance(error, Lost) and error.code == "SESSION_EXPIRED":
+            self.end(error)
+
+    async def close(self, timeout: float) -> None:
+        try:
+            await self._transport.send(Request("/v1/session/close", {"session": self.id}, deadline=now() + timeout))
+        except BatonError as error:
+            log.info("session %s was not closed and will expire: %s", self.id, error)
+
+    def add_entry(self) -> Entry:
+        self._last_id += 1
+        entry = self._entries[self._last_id] = Entry(self, self._last_id)
+        return entry
+
+    def add_claim(self, queue: str, job_id: str, token: int) -> Tenure:
+        claim = self._claims[queue, job_id, token] = Tenure(self)
+        claim.token = token
+        if error := self.error():
+            claim.lose(error)
+        return claim
+
+    def remove_claim(self, queue: str, job_id: str, token: int) -> None:
+        self._claims.pop((queue, job_id, token), None)
+        self._vacated._pulse()
+
+    async def join(self, entry: Entry, body: Json, deadline: float, *until: Signal) -> bool:
+        """Sends Acquire. Returns False if the entry's ID is stale."""
+        body = {**body, "session": self.id, "id": str(entry.id)}
+        request = Request("/v1/session/acquire", body, deadline=deadline, until=(self.ended, *until))
+        request.on_send = lambda: setattr(entry, "sent", True)
+        try:
+            entry.merge(await self._transport.send(request), streamed=False)
+        except (Busy, Conflict) as error:
+            # The server has ended the ID, so an earlier attempt that arrives late has no effect either.
+            if error.reason in ("BUSY", "STALE_HOLD_ID"):
+                entry.sent = False
+            if error.reason == "STALE_HOLD_ID":
+                return False
+            raise
+        except Lost as error:
+            self.note(error)
+            raise
+        return True
+
+    async def release(self, entry: Entry, *, hurry: bool = False) -> None:
+        """Ends an entry and waits a bounded time for the server's confirmation. Idempotent."""
+        if entry.ended:
+            return
+        entry.end()
+        if self.inherited:
+            return
+        del self._entries[entry.id]
+        self._vacated._pulse()
+        if not entry.sent or self._transport.closed:
+            return
+        delivery = self._spawn(self._deliver(entry))
+        try:
+            await wait_any(now() + CLEANUP_TIMEOUT if hurry else math.inf, delivery, self.ended)
+        except asyncio.CancelledError:
+            # The process may be about to exit.
+            await wait_any(now() + CLEANUP_TIMEOUT, delivery, self.ended)
+            raise
+
+    async def _deliver(self, entry: Entry) -> None:
+        if await self._send_release(entry, report=True) or self.error():
+            return
+        log.warning("the release of the hold with token %d is not confirmed; retrying in the background", entry.token)
+        self._undelivered.append(entry)
+        if len(self._undelivered) == 1:
+            self._spawn(self._redeliver())
+
+    async def _redeliver(self) -> None:
+        """Retries releases for as long as the session lives, because renewing it keeps their locks held."""
+        failures = 0
+        while self._undelivered and not await wait_any(now() + backoff(failures), self.ended):
+            failures += 1
+            for entry in self._undelivered.copy():
+                if not self.error() and await self._send_release(entry, report=False):
+                    self._undelivered.remove(entry)
+
+    async def _send_release(self, entry: Entry, *, report: bool) -> bool:
+        try:
+            body = {"session": self.id, "id": str(entry.id)}
+            response = await self._transport.send(Request("/v1/session/release", body))
+        except Lost as error:
+            if report and not self.error():
+                entry.lose(error)
+            self.note(error)
+        except BatonError:
+            return False
+        else:
+            if report and "lost" in response:
+                entry.lose(wire.loss(response["lost"]))
+        return True
+
+    async def _keep_deadline(self) -> None:
+        """Signals the loss at the deadline, and closes the session once no work relies on it."""
+        while not (error := self.error()):
+            await wait_any(min(self._deadline, now() + _CLOCK_INTERVAL), self.ended)
+        self.end(error)
+        if error.code == "RENEWAL_FAILED":
+            log.warning("session %s is lost: %s", self.id, self._transport.describe_failures())
+            while self._entries or self._claims:
+                await self._vacated.wait()
+            await self.close(self._command_timeout)
+
+    async def _renew(self, renewed: float) -> None:
+        sent, due = renewed, renewed + self._ttl / 3
+
+        def on_send() -> None:
+            nonlocal sent
+            sent = now()
+
+        while not await wait_any(due, self.ended) and not self.error():
+            request = Request(
+                "/v1/session/renew",
+                {"session": self.id},
+                deadline=self._deadline,
+                until=(self.ended,),
+                urgent=True,
+                attempt_timeout=min(self._ttl / 5, ATTEMPT_TIMEOUT),
+                on_send=on_send,
+            )
+            try:
+                response = await self._transport.send(request)
+            except Interrupted:
+                return
+            except BatonError as error:
+                log.info("cannot renew session %s: %s", self.id, error)
+                self.note(error)
+                due = now() + self._ttl / 20
+                continue
+            if not self.error():
+                self._deadline = max(self._deadline, sent + int(response.get("safe_ms", 0)) / 1000)
+            due = sent + self._ttl / 3
+
+    async def _watch(self) -> None:
+        failures = 0
+        while not self.error():
+            request = Request(
+                "/v1/session/watch",
+                {"session": self.id},
+                deadline=math.inf,
+                until=(self.ended,),
+                on_message=self._apply,
+                keepalive=min(self._ttl / 3, KEEPALIVE),
+            )
+            try:
+                await self._transport.send(request)
+            except Interrupted:
+                return
+            except BatonError as error:
+                log.info("cannot watch session %s: %s", self.id, error)
+                self.note(error)
+                await wait_any(now() + backoff(failures), self.ended)
+                failures += 1
+
+    def _apply(self, message: Json) -> bool:
+        for status in message.get("holds", ()):
+            if entry := self._entries.get(int(status.get("id", 0))):
+                entry.merge(status, streamed=True)
+        if "claims" in message:
+            revision = int(message["claims"].get("revision", 0))
+            listed = {(job["queue"], job["id"], int(job["fencing_token"])) for job in message["claims"].get("jobs", ())}
+            for key, claim in list(self._claims.items()):
+                if claim.token <= revision and key not in listed and not claim.ended:
+                    claim.lose(Lost("the job was cancelled, or another client ended its claim", "JOB_REMOVED"))
+        return False

@@ -1,0 +1,173 @@
+"""The clock, signals and bounded waits."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import random
+import sys
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+def now() -> float:
+    """Reads a monotonic clock that keeps running while the system is suspended."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    elif sys.platform == "darwin":  # noqa: RET505 (type checkers need the whole chain)
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+    else:
+        return time.monotonic()
+
+
+def backoff(failures: int) -> float:
+    """Returns a jittered delay that doubles with each failure, up to 1 s."""
+    return min(0.05 * 2.0 ** min(failures, 5), 1.0) * random.uniform(0.5, 1.0)
+
+
+class Expired(Exception):
+    """A wait reached its deadline."""
+
+
+class Interrupted(Exception):
+    """A signal ended a wait."""
+
+
+class Signal:
+    """A flag that tasks can wait for."""
+
+    # Takes no lock, so a thread that is interrupted or forked while it subscribes cannot block the event loop.
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._callbacks: dict[Callable[[], object], None] = {}
+
+    def is_set(self) -> bool:
+        """Returns whether the signal has fired."""
+        return self._is_set
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Waits for the signal. Returns False if the timeout elapses first."""
+        return await wait_any(math.inf if timeout is None else now() + timeout, self)
+
+    def _set(self) -> None:
+        if not self._is_set:
+            self._is_set = True
+            for callback in self._callbacks.copy():
+                callback()
+
+    def _clear(self) -> None:
+        self._is_set = False
+
+    def _pulse(self) -> None:
+        """Wakes the current waiters only."""
+        self._set()
+        self._clear()
+
+    def _subscribe(self, callback: Callable[[], object]) -> None:
+        self._callbacks[callback] = None
+        if self._is_set:
+            callback()
+
+    def _unsubscribe(self, callback: Callable[[], object]) -> None:
+        self._callbacks.pop(callback, None)
+
+
+async def wait_any(deadline: float, *events: Signal | asyncio.Future[Any]) -> bool:
+    """Waits for a signal to fire or a future to finish. Returns False at the deadline. Cancels nothing."""
+    if any(event.is_set() if isinstance(event, Signal) else event.done() for event in events):
+        return True
+    loop = asyncio.get_running_loop()
+    woken: asyncio.Future[bool] = loop.create_future()
+
+    timer = None
+
+    def wake(*_: object) -> None:
+        if not woken.done():
+            woken.set_result(True)
+
+    def tick() -> None:
+        nonlocal timer
+        # The loop has a clock of its own, so a timer can fire early.
+        if now() < deadline:
+            timer = loop.call_later(deadline - now(), tick)
+        elif not woken.done():
+            woken.set_result(False)
+
+    if deadline < math.inf:
+        timer = loop.call_later(deadline - now(), tick)
+    for event in events:
+        if isinstance(event, Signal):
+            event._subscribe(wake)
+        else:
+            event.add_done_callback(wake)
+    try:
+        return await woken
+    finally:
+        if timer:
+            timer.cancel()
+        for event in events:
+            if isinstance(event, Signal):
+                event._unsubscribe(wake)
+            else:
+                event.remove_done_callback(wake)
+
+
+async def race(work: Coroutine[Any, Any, T], deadline: float, *signals: Signal) -> T:
+    """Runs `work`, or cancels it and raises `Expired` at the deadline or `Interrupted` at a signal."""
+    task = asyncio.ensure_future(work)
+    # The caller may be cancelled just as the task fails.
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())
+    try:
+        signalled = await wait_any(deadline, task, *signals)
+    finally:
+        if task.cancel():
+            await wait_any(math.inf, task)
+    if task.cancelled():
+        raise Interrupted if signalled else Expired
+    return task.result()
+
+
+async def uncancellable(work: Awaitable[T]) -> T:
+    """Waits for `work` to finish, ignoring any cancellation of the caller."""
+    future = asyncio.ensure_future(work)
+    while not future.done():
+        with contextlib.suppress(asyncio.CancelledError):
+            await wait_any(math.inf, future)
+    return future.result()
+
+
+class Slots:
+    """A FIFO semaphore whose waits have a deadline."""
+
+    def __init__(self, count: float) -> None:
+        self._free = count
+        self._waiters: deque[Signal] = deque()
+
+    async def acquire(self, deadline: float) -> bool:
+        if self._free > 0:
+            self._free -= 1
+            return True
+        turn = Signal()
+        self._waiters.append(turn)
+        try:
+            await wait_any(deadline, turn)
+        except asyncio.CancelledError:
+            if turn.is_set():
+                self.release()
+            raise
+        finally:
+            if not turn.is_set():
+                self._waiters.remove(turn)
+        return turn.is_set()
+
+    def release(self) -> None:
+        if self._waiters:
+            self._waiters.popleft()._set()
+        else:
+            self._free += 1

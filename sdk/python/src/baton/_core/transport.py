@@ -1,0 +1,358 @@
+"""Failover, retries, login and connection pooling."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import math
+import os
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, Unavailable, Unsupported
+from . import wire
+from .config import Config, Endpoint
+from .dial import Dialer
+from .http import Connection
+from .timing import Expired, Interrupted, Signal, Slots, backoff, now, race, wait_any
+from .wire import Json
+
+log = logging.getLogger("baton")
+
+ATTEMPT_TIMEOUT = 1.5
+KEEPALIVE = 10.0
+_POOL_SIZE = 8
+_LOGIN = "/v3/auth/authenticate"
+_RETRYABLE = ("UNAVAILABLE", "OUTCOME_UNKNOWN", "OVERLOADED", "SUPERSEDED")
+_WITHOUT_EFFECT = ("UNAVAILABLE", "OVERLOADED")
+# Servers that predate `Error.Reason` send only a gRPC status code.
+_REASON_OF_CODE = {
+    3: "INVALID_ARGUMENT",
+    4: "OUTCOME_UNKNOWN",
+    7: "PERMISSION_DENIED",
+    12: "UNSUPPORTED",
+    14: "OUTCOME_UNKNOWN",
+    16: "UNAUTHENTICATED",
+}
+
+
+def request_id() -> dict[str, str]:
+    """Returns the header that makes the retries of a write idempotent."""
+    return {"Grpc-Metadata-Baton-Request-Id": os.urandom(16).hex()}
+
+
+class Pool:
+    """Idle connections, and a limit on concurrent requests."""
+
+    def __init__(self, size: float) -> None:
+        self.slots = Slots(size)
+        self._idle: list[tuple[Endpoint, Connection]] = []
+
+    def take(self, endpoint: Endpoint) -> Connection | None:
+        while self._idle:
+            connected_to, connection = self._idle.pop()
+            if connected_to == endpoint and connection.reusable:
+                return connection
+            connection.close()
+        return None
+
+    def put(self, endpoint: Endpoint, connection: Connection) -> None:
+        if connection.reusable and len(self._idle) < _POOL_SIZE:
+            self._idle.append((endpoint, connection))
+        else:
+            connection.close()
+
+    def clear(self) -> None:
+        while self._idle:
+            self._idle.pop()[1].close()
+
+
+@dataclass
+class Request:
+    """One call, with the state that its attempts share."""
+
+    path: str
+    body: Json = field(repr=False)
+    headers: Mapping[str, str] = field(default_factory=dict)
+    # Whether an unanswered attempt leaves the caller in doubt.
+    write: bool = False
+    # Default: after the command timeout.
+    deadline: float | None = None
+    # Signals that end the call with `Interrupted`.
+    until: Sequence[Signal] = ()
+    # Renewals and logins never queue behind other calls.
+    urgent: bool = False
+    # Time for which the server may hold back the response to a long poll.
+    wait: float = 0
+    attempt_timeout: float = ATTEMPT_TIMEOUT
+    # Called before each attempt is sent.
+    on_send: Callable[[], object] | None = None
+    # Called with each message of a stream, until it returns True.
+    on_message: Callable[[Json], bool] | None = None
+    keepalive: float = KEEPALIVE
+    # Number of attempts that were sent and may have taken effect.
+    in_doubt: int = 0
+    timeouts: int = 0
+
+
+class _Refused(Exception):
+    """An error response from a member."""
+
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+class _Reopen(Exception):
+    """A stream broke after it had delivered a message."""
+
+
+class Transport:
+    """Sends requests to one endpoint until it fails, then to the next."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        self._dialer = Dialer(config)
+        self._short, self._long, self._urgent = Pool(_POOL_SIZE), Pool(math.inf), Pool(math.inf)
+        self._index = 0
+        # Fires when the client leaves the current endpoint.
+        self._left = Signal()
+        self._failures: dict[Endpoint, str] = {}
+        # None until the first login, and empty if none is needed.
+        self._token: str | None = None if config.user else config.token
+        self._login = Slots(1)
+        self._closed = Signal()
+
+    @property
+    def closed(self) -> bool:
+        return self._closed.is_set()
+
+    def close(self) -> None:
+        self._closed._set()
+        self._drop_idle()
+
+    def describe_failures(self) -> str:
+        return "; ".join(f"{each}: {self._failures.get(each, 'no response')}" for each in self._config.endpoints)
+
+    async def send(self, request: Request) -> Json:
+        """Returns the response, or the last message of a stream. A stream that breaks is reopened indefinitely."""
+        if self._closed.is_set():
+            raise Closed("the client is closed")
+        try:
+            body = json.dumps(request.body, allow_nan=False).encode()
+        except (TypeError, ValueError) as error:
+            raise Invalid(f"invalid argument for {request.path}: {error}") from None
+        try:
+            return await race(self._retry(request, body), math.inf, self._closed, *request.until)
+        except Interrupted:
+            if not self._closed.is_set():
+                raise
+            if request.write and request.in_doubt:
+                raise OutcomeUnknown(f"the client was closed during {request.path}") from None
+            raise Closed("the client is closed") from None
+
+    async def _retry(self, request: Request, body: bytes) -> Json:
+        deadline = now() + self._config.command_timeout if request.deadline is None else request.deadline
+        endpoints = self._config.endpoints
+        pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
+        tried: set[Endpoint] = set()
+        hopeless: set[Endpoint] = set()
+        rounds, reason = 0, ""
+        while now() < deadline:
+            token = await self._authorize(request, deadline)
+            if token is None or not await pool.slots.acquire(deadline):
+                break
+            endpoint, left, began = endpoints[self._index], self._left, now()
+            try:
+                response = await self._attempt(request, body, token, pool, endpoint, deadline, left)
+            except _Reopen:
+                deadline, request.timeouts = math.inf, 0
+                rounds = rounds + 1 if now() - began < 1 else 0
+            except Interrupted:
+                continue
+            except Expired:
+                request.timeouts += 1
+                # An attempt that the call's deadline cut short says nothing about the endpoint.
+                if now() < deadline or now() - began >= request.attempt_timeout:
+                    self._leave(endpoint, left, "timed out")
+            except OSError as error:
+                self._leave(endpoint, left, _describe(error))
+                if isinstance(error, ssl.SSLCertVerificationError):
+                    hopeless.add(endpoint)
+            except _Refused as refusal:
+                reason, message = refusal.reason, str(refusal)
+                verdict = wire.error_for(reason, message)
+                if verdict or reason in _WITHOUT_EFFECT:
+                    request.in_doubt -= 1
+                if reason in ("UNAUTHENTICATED", "AUTH_NOT_ENABLED") and self._forget_token(request, token, reason):
+                    self._failures[endpoint] = message
+                elif reason == "UNSUPPORTED":
+                    hopeless.add(endpoint)
+                    self._leave(endpoint, left, message)
+                elif verdict:
+                    raise verdict from None
+                elif reason in ("OVERLOADED", "SUPERSEDED"):
+                    self._failures[endpoint] = message
+                    tried.add(endpoint)
+                else:
+                    self._leave(endpoint, left, message)
+                    if reason not in _RETRYABLE:
+                        raise (OutcomeUnknown if request.write else BatonError)(message, reason) from None
+            else:
+                self._failures.pop(endpoint, None)
+                return response
+            finally:
+                pool.slots.release()
+            if len(hopeless) == len(endpoints):
+                break
+            if endpoints[self._index] in tried:
+                tried.clear()
+                await wait_any(min(deadline, now() + min(backoff(rounds), request.attempt_timeout / 2)))
+                rounds += 1
+            else:
+                tried.add(endpoint)
+        if request.write and request.in_doubt:
+            raise OutcomeUnknown(f"{request.path} may have taken effect: {self.describe_failures()}", reason)
+        kind = Unsupported if reason == "UNSUPPORTED" and len(hopeless) == len(endpoints) else Unavailable
+        raise kind(f"no endpoint served {request.path}: {self.describe_failures()}", reason)
+
+    async def _attempt(
+        self, request: Request, body: bytes, token: str, pool: Pool, endpoint: Endpoint, deadline: float, left: Signal
+    ) -> Json:
+        headers = {**request.headers, **({"Authorization": token} if token else {})}
+        if request.on_message:
+            headers["Grpc-Metadata-Hasleader"] = "true"
+        # Timeouts start short to get past a silent member, and grow so that a slow cluster still succeeds.
+        growth = 2 ** min(max(request.timeouts - 1, 0), 4)
+        breakers = (left,) if pool is self._long else ()
+        connection = None if request.on_message else pool.take(endpoint)
+        while True:
+            reused = connection is not None
+            if connection is None:
+                timeout = growth * self._config.dial_timeout
+                if request.attempt_timeout < ATTEMPT_TIMEOUT:
+                    timeout = min(timeout, growth * request.attempt_timeout)
+                connection = await self._connect(endpoint, min(deadline, now() + timeout), breakers)
+            try:
+                limit = min(deadline, now() + request.wait + growth * request.attempt_timeout)
+                response = await race(_exchange(connection, request, headers, body), limit, *breakers)
+                if request.on_message:
+                    return await _consume(connection, response, request.on_message, request.keepalive, left)
+                return response
+            except OSError:
+                # The peer may close an idle connection at any time, which is not a failure of the endpoint.
+                if not reused or connection.status:
+                    raise
+            finally:
+                if request.on_message or self._closed.is_set():
+                    connection.close()
+                else:
+                    pool.put(endpoint, connection)
+            connection = None
+
+    async def _connect(self, endpoint: Endpoint, deadline: float, breakers: Sequence[Signal]) -> Connection:
+        opened: list[Connection] = []
+
+        async def dial() -> None:
+            opened.append(Connection(*await self._dialer.connect(endpoint), endpoint.authority))
+
+        try:
+            await race(dial(), deadline, *breakers)
+        except asyncio.CancelledError:
+            for connection in opened:
+                connection.close()
+            raise
+        return opened[0]
+
+    def _leave(self, endpoint: Endpoint, left: Signal, failure: str) -> None:
+        """Records a failure and moves to the next endpoint, unless another call has already done so."""
+        self._failures[endpoint] = failure
+        if left is self._left:
+            log.info("endpoint %s failed: %s", endpoint, failure)
+            self._index = (self._index + 1) % len(self._config.endpoints)
+            self._left = Signal()
+            self._drop_idle()
+            left._set()
+
+    def _drop_idle(self) -> None:
+        for pool in (self._short, self._long, self._urgent):
+            pool.clear()
+
+    async def _authorize(self, request: Request, deadline: float) -> str | None:
+        """Returns the token for the next attempt, or None if no login succeeded before the deadline."""
+        if request.path == _LOGIN:
+            return ""
+        if self._token is None and await self._login.acquire(deadline):
+            try:
+                if self._token is None:
+                    credentials = {"name": self._config.user, "password": self._config.password}
+                    response = await self.send(Request(_LOGIN, credentials, deadline=deadline, urgent=True))
+                    self._token = str(response.get("token", ""))
+            except Denied as error:
+                if error.reason != "AUTH_NOT_ENABLED":
+                    raise
+                self._token = ""
+            except Unavailable:
+                return None
+            finally:
+                self._login.release()
+        return self._token
+
+    def _forget_token(self, request: Request, token: str, reason: str) -> bool:
+        """Drops a rejected token. Returns whether a retry can succeed."""
+        if request.path == _LOGIN or not (self._config.user or (token and reason == "AUTH_NOT_ENABLED")):
+            return False
+        if self._token == token:
+            self._token = None if self._config.user else ""
+        return True
+
+
+async def _exchange(connection: Connection, request: Request, headers: Mapping[str, str], body: bytes) -> Json:
+    """Sends one attempt and returns its response, or the first message of its stream."""
+    native = request.path.startswith("/v1/")
+    if request.on_send:
+        request.on_send()
+    request.in_doubt += 1
+    await connection.post(request.path + ("?fieldValidation=Strict" if native else ""), headers, body)
+    if connection.status == 200:
+        return _unwrap(await connection.read_message()) if request.on_message else await connection.read_body()
+    error = await connection.read_body()
+    if isinstance(error.get("error"), dict):
+        error = error["error"]
+    if connection.status == 404 and native and "reason" not in error:
+        raise _Refused("UNSUPPORTED", f"the server does not support {request.path}; upgrade batond")
+    raise _refusal(error, f"HTTP status {connection.status}")
+
+
+def _unwrap(message: Json) -> Json:
+    result, error = message.get("result"), message.get("error")
+    if isinstance(result, dict):
+        return result
+    raise _refusal(error if isinstance(error, dict) else {}, "malformed stream message")
+
+
+def _refusal(error: Json, otherwise: str) -> Exception:
+    code = error.get("code")
+    if not isinstance(code, int) or not 0 < code <= 16:
+        return ConnectionError(otherwise)
+    return _Refused(str(error.get("reason") or _REASON_OF_CODE.get(code, "INTERNAL")), str(error.get("message", "")))
+
+
+async def _consume(
+    connection: Connection, message: Json, on_message: Callable[[Json], bool], keepalive: float, left: Signal
+) -> Json:
+    try:
+        while not on_message(message):
+            message = _unwrap(await race(connection.read_message(), now() + 2 * keepalive + 1, left))
+    except (OSError, Expired, Interrupted, _Refused):
+        # If the cause persists, the next attempt reports it.
+        raise _Reopen from None
+    return message
+
+
+def _describe(error: OSError) -> str:
+    if isinstance(error, ssl.SSLError) or not error.errno:
+        return str(error) or type(error).__name__
+    return os.strerror(error.errno)

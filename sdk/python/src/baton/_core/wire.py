@@ -1,0 +1,95 @@
+"""Conversions between Python values and the JSON of the protocol."""
+
+from __future__ import annotations
+
+import base64
+import math
+from collections.abc import Iterable
+from typing import Any, TypeVar
+
+from .. import errors
+from ..records import Data
+
+Json = dict[str, Any]
+T = TypeVar("T")
+
+_ERRORS: dict[str, type[errors.BatonError]] = {
+    "INVALID_ARGUMENT": errors.Invalid,
+    "NOT_FOUND": errors.NotFound,
+    "CONFLICT": errors.Conflict,
+    "BUSY": errors.Busy,
+    "DEADLOCK": errors.Deadlock,
+    "STALE_HOLD_ID": errors.Conflict,
+    "UNAUTHENTICATED": errors.Denied,
+    "AUTH_FAILED": errors.Denied,
+    "AUTH_NOT_ENABLED": errors.Denied,
+    "PERMISSION_DENIED": errors.Denied,
+    "QUOTA_EXCEEDED": errors.QuotaExceeded,
+    "QUEUE_FULL": errors.QueueFull,
+    "UNSUPPORTED": errors.Unsupported,
+    "ALREADY_APPLIED": errors.BatonError,
+}
+_LOSS_CODES = {"SESSION_EXPIRED": "SESSION_EXPIRED", "NOT_HELD": "RELEASED"}
+
+
+def error_for(reason: str, message: str) -> errors.BatonError | None:
+    """Returns the error that a reason stands for, or None if the member or the call's outcome is in doubt."""
+    if reason in _LOSS_CODES:
+        return errors.Lost(message, _LOSS_CODES[reason])
+    return _ERRORS[reason](message, reason) if reason in _ERRORS else None
+
+
+def loss(lost: Json) -> errors.Lost:
+    return errors.Lost(lost.get("reason", "the hold was lost"), lost.get("code", "CODE_UNSPECIFIED"))
+
+
+def to_bytes(name: str, value: Data) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    if not isinstance(value, str):
+        raise errors.Invalid(f"invalid {name} {value!r}: expected str or bytes")
+    try:
+        return value.encode()
+    except UnicodeError:
+        raise errors.Invalid(f"invalid {name} {value!r}: the text cannot be encoded as UTF-8") from None
+
+
+def encode(name: str, value: Data) -> str:
+    return base64.b64encode(to_bytes(name, value)).decode()
+
+
+def content(message: Json) -> bytes:
+    """Returns the `text` or `data` of a job."""
+    return str(message["text"]).encode() if "text" in message else base64.b64decode(message.get("data", ""))
+
+
+def seconds(name: str, value: float, *, positive: bool = False) -> float:
+    """Validates a duration."""
+    if not isinstance(value, (int, float)) or not 0 <= value < math.inf or (positive and value == 0):
+        raise errors.Invalid(
+            f"invalid {name} {value!r}: expected a {'positive' if positive else 'non-negative'} number of seconds"
+        )
+    return value
+
+
+def millis(name: str, value: float, *, positive: bool = False) -> int:
+    """Converts seconds to milliseconds. A positive duration never becomes 0, which would select a default."""
+    return max(round(seconds(name, value, positive=positive) * 1000), int(value > 0))
+
+
+def count(name: str, value: int) -> int:
+    """Validates a number for which 0 would select a default."""
+    if not isinstance(value, int) or value < 1:
+        raise errors.Invalid(f"invalid {name} {value!r}: expected an integer of at least 1")
+    return value
+
+
+def many(name: str, items: Iterable[T]) -> list[T]:
+    """Validates a collection, so that a single string is not taken for its characters."""
+    if isinstance(items, (str, bytes, dict)):
+        raise errors.Invalid(f"invalid {name} {items!r:.60}: expected a list")
+    return list(items)
+
+
+def put_op(key: Data, value: Data) -> Json:
+    return {"request_put": {"key": encode("key", key), "value": encode("value", value)}}

@@ -1,0 +1,1 @@
+"""The threaded API: blocking wrappers that run the asyncio API on one background thread."""

@@ -1,0 +1,105 @@
+"""The threaded client."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from .. import aio
+from .._core.config import Options
+from ..records import Capabilities
+from .jobs import Queue
+from .locks import Election, Lock, ReadWriteLock, Semaphore
+from .recipes import Barrier, Counter, Group, Keys, Latch, RateLimiter, Service, View
+from .runner import Runner
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Client:
+    """A thread-safe connection to a cluster. Creating a client does no IO, and one client serves a whole process.
+
+    `endpoints` is a list or a comma-separated string. It defaults to `BATON_ENDPOINTS`, and then to `127.0.0.1:2379`.
+    See `Options` for the other arguments.
+    """
+
+    def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
+        self._inner = aio.Client(endpoints, **options)
+        self._run = Runner()
+        self.kv: Keys = Keys(self._run, self._inner.kv)
+        """The key-value store."""
+
+    def __repr__(self) -> str:
+        return repr(self._inner)
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent."""
+        owner = threading.get_ident()
+        self._run(lambda: self._inner._close(owner))
+        self._run.loop.stop()
+
+    def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
+        """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""
+        return Lock(self._run, self._inner.lock(name, timeout=timeout, also=also, value=value))
+
+    def rlock(self, name: str, *, timeout: float | None = None, value: str = "") -> Lock:
+        """Returns an exclusive lock that its holder can acquire again through the same object."""
+        return Lock(self._run, self._inner.rlock(name, timeout=timeout, value=value))
+
+    def rwlock(self, name: str, *, timeout: float | None = None, value: str = "") -> ReadWriteLock:
+        """Returns a lock with a shared `read` mode and an exclusive `write` mode."""
+        return ReadWriteLock(self._run, self._inner.rwlock(name, timeout=timeout, value=value))
+
+    def semaphore(
+        self, name: str, limit: int, *, permits: int = 1, timeout: float | None = None, value: str = ""
+    ) -> Semaphore:
+        """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
+        return Semaphore(self._run, self._inner.semaphore(name, limit, permits=permits, timeout=timeout, value=value))
+
+    def election(self, name: str) -> Election:
+        """Returns an election."""
+        return Election(self._run, self._inner.election(name))
+
+    def queue(self, name: str) -> Queue:
+        """Returns a job queue."""
+        return Queue(self._run, self._inner.queue(name))
+
+    def barrier(self, name: str) -> Barrier:
+        """Returns a barrier."""
+        return Barrier(self._run, self._inner.barrier(name))
+
+    def latch(self, name: str, count: int) -> Latch:
+        """Returns a latch that opens after `count` arrivals."""
+        return Latch(self._run, self._inner.latch(name, count))
+
+    def counter(self, name: str) -> Counter:
+        """Returns a counter."""
+        return Counter(self._run, self._inner.counter(name))
+
+    def rate_limiter(self, name: str, limit: int, *, period: float = 1, burst: int | None = None) -> RateLimiter:
+        """Returns a limiter of `limit` permits per `period` seconds. `burst` defaults to `limit`."""
+        return RateLimiter(self._run, self._inner.rate_limiter(name, limit, period=period, burst=burst))
+
+    def service(self, name: str) -> Service:
+        """Returns a service, for registration and discovery."""
+        return Service(self._run, self._inner.service(name))
+
+    def group(self, name: str) -> Group:
+        """Returns a group."""
+        return Group(self._run, self._inner.group(name))
+
+    def config(self, prefix: str) -> View[dict[str, str]]:
+        """Follows the values under a prefix, by key without the prefix. Waits for the first snapshot."""
+        return View(self._run, self._inner.config(prefix))
+
+    def capabilities(self) -> Capabilities:
+        """Returns the version, features and limits of the current endpoint."""
+        return self._run(self._inner.capabilities)

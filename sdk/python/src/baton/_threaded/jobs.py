@@ -1,0 +1,150 @@
+"""Job queues, and workers whose handlers run in threads."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from .. import aio
+from .._core import wire
+from .._core.timing import uncancellable
+from ..aio._worker import BaseJob, WorkerOptions
+from ..errors import Invalid, JobFailed
+from ..records import DeadJob, NewJob, Payload, Pushed, QueuePolicy, QueueStats
+from .runner import Runner, Signal, Threads
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Job(BaseJob):
+    """A claimed job. A long handler should call `check` regularly."""
+
+    def __init__(self, run: Runner, inner: aio.Job) -> None:
+        super().__init__(inner._message, inner._claim)
+        self._run = run
+        self._results = inner._results
+        self.lost: Signal = Signal(inner.lost)
+        """Fires when the handler should stop. A handler gives up by raising, because returning acknowledges."""
+
+    def on_lost(self, callback: Callable[[], object]) -> None:
+        """Calls `callback` when `lost` fires. A client's callbacks share one thread."""
+        self._run.when(self._claim.lost, callback)
+
+
+class Worker:
+    """Claims jobs in the background and runs a handler for each, in at most `concurrency` threads."""
+
+    def __init__(self, run: Runner, queue: aio.Queue, handler: Callable[[Job], object], options: WorkerOptions) -> None:
+        if not callable(handler) or inspect.iscoroutinefunction(handler):
+            raise Invalid(f"invalid handler {handler!r}: expected a plain function; use baton.aio for coroutines")
+        loop = run.loop
+        if on_error := options.get("on_error"):
+            options["on_error"] = lambda error: loop.callbacks.submit(lambda: on_error(error))
+        self._run = run
+        self._handler = handler
+        self._inner = queue.worker(self._dispatch, **options)
+        self._threads = threads = Threads("baton-worker", self._inner._concurrency)
+        self._inner._finished._subscribe(threads.shut_down)
+        loop.pools.add(threads)
+        run.start(self._inner, self._inner.stop)
+
+    def __enter__(self) -> Worker:
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        self.stop()
+
+    def stop(self) -> None:
+        """Claims nothing new and waits for the handlers, which are signalled after the grace period.
+
+        A signalled handler gives up by raising, which returns its job without counting an attempt. If a handler calls
+        this method, it only begins the stop.
+        """
+        self._run(self._inner.stop)
+        if self._inner._finished.is_set():
+            self._threads.join()
+            self._run.loop.pools.discard(self._threads)
+
+    def wait(self) -> None:
+        """Waits until the worker has stopped. Raises the error that stopped it, such as `Denied`."""
+        self._run(self._inner.wait)
+
+    async def _dispatch(self, job: aio.Job) -> None:
+        loop = asyncio.get_running_loop()
+        outcome: asyncio.Future[BaseException | None] = loop.create_future()
+        context = contextvars.copy_context()
+        self._threads.submit(lambda: loop.call_soon_threadsafe(outcome.set_result, context.run(self._call, job)))
+        # A thread cannot be cancelled, and the job stays claimed until the handler has returned.
+        raised = await uncancellable(outcome)
+        if isinstance(raised, Exception):
+            raise raised
+        if raised:
+            raise JobFailed(f"the handler raised {raised!r}") from raised
+
+    def _call(self, job: aio.Job) -> BaseException | None:
+        try:
+            result = self._handler(Job(self._run, job))
+        except BaseException as raised:
+            return raised
+        if inspect.iscoroutine(result):
+            result.close()
+            return Invalid("the handler returned a coroutine: use baton.aio")
+        return None
+
+
+class Queue:
+    """A job queue with at-least-once delivery."""
+
+    def __init__(self, run: Runner, inner: aio.Queue) -> None:
+        self._run = run
+        self._inner = inner
+
+    def push(
+        self, payload: Payload, *, priority: int | None = None, delay: float = 0, group: str = "", key: str = ""
+    ) -> Pushed:
+        """Enqueues a job.
+
+        `priority` ranges from 0 (first) to 65535 and defaults to 1000. Jobs of one `group` run one at a time, in order.
+        Nothing is pushed while the queue has a job with the same `key`.
+        """
+        return self._run(lambda: self._inner.push(payload, priority=priority, delay=delay, group=group, key=key))
+
+    def push_many(self, jobs: Iterable[NewJob | Payload]) -> list[Pushed]:
+        """Enqueues several jobs in order, in one request."""
+        # A generator is application code, so it must not run on the thread that renews the session.
+        listed = wire.many("jobs", jobs)
+        return self._run(lambda: self._inner.push_many(listed))
+
+    def stats(self) -> QueueStats:
+        """Counts the jobs by state."""
+        return self._run(self._inner.stats)
+
+    def set_policy(self, policy: QueuePolicy, *, reset: bool = False) -> QueuePolicy:
+        """Stores the specified settings and returns the whole policy. `reset` restores the others to their default."""
+        return self._run(lambda: self._inner.set_policy(policy, reset=reset))
+
+    def dead(self, *, after: str = "", limit: int = 100) -> list[DeadJob]:
+        """Returns one page of the dead-letter queue. `after` is the last ID of the previous page."""
+        return self._run(lambda: self._inner.dead(after=after, limit=limit))
+
+    def revive(self, ids: Iterable[str] | None = None) -> int:
+        """Requeues the given dead-lettered jobs, or all of them. Returns how many were requeued."""
+        listed = None if ids is None else wire.many("ids", ids)
+        return self._run(lambda: self._inner.revive(listed))
+
+    def cancel(self, job_id: str) -> bool:
+        """Deletes a job in any state and returns whether it existed. A running handler is signalled."""
+        return self._run(lambda: self._inner.cancel(job_id))
+
+    def worker(self, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]) -> Worker:
+        """Starts a worker in the background."""
+        return Worker(self._run, self._inner, handler, options)
+
+    def work(self, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]) -> None:
+        """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
+        with self.worker(handler, **options) as worker:
+            worker.wait()

@@ -1,0 +1,234 @@
+"""Locks, semaphores, elections and their holds."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import threading
+from collections.abc import Callable, Iterable, Mapping
+from types import TracebackType
+from typing import TypeVar
+
+from .. import aio
+from .._core import wire
+from .._core.claimant import Ticket
+from ..aio._election import win
+from ..aio._locks import hold_of
+from ..errors import Busy, Invalid, Lost
+from ..records import Data, Leader
+from .recipes import View
+from .runner import Runner, Signal
+
+T = TypeVar("T")
+
+
+class Hold:
+    """An acquired lock, leadership or set of permits."""
+
+    def __init__(self, run: Runner, inner: aio.Hold) -> None:
+        self._run = run
+        self._inner = inner
+        self.token: int = inner.token
+        """Fencing token, greater than that of every earlier exclusive holder."""
+        self.key: bytes = inner.key
+        """The key that represents the hold. Its create revision is the token."""
+        self.lost: Signal = Signal(inner.lost)
+        """Fires when the hold is lost, but not when it is released."""
+        self.release_requested: Signal = Signal(inner.release_requested)
+        """Fires when another client asks the holder to release. The request is advisory."""
+
+    def __repr__(self) -> str:
+        return repr(self._inner)
+
+    def check(self) -> None:
+        """Raises `Lost` unless the hold is still safe. Reads the clock and does no IO."""
+        self._inner.check()
+
+    def on_lost(self, callback: Callable[[], object]) -> None:
+        """Calls `callback` if the hold is or has been lost. A client's callbacks share one thread."""
+        self._run.when(self._inner.lost, callback)
+
+    def release(self) -> None:
+        """Releases the hold, and then raises `Lost` if it had been lost. Releasing again has no effect."""
+        self._run(self._inner.release)
+
+    def put(self, key: Data, value: Data) -> None:
+        """Writes a key if the hold is still current, and raises `Lost` otherwise."""
+        self._run(lambda: self._inner.put(key, value))
+
+    def delete(self, key: Data) -> None:
+        """Deletes a key if the hold is still current, and raises `Lost` otherwise."""
+        self._run(lambda: self._inner.delete(key))
+
+    def write(
+        self,
+        *,
+        put: Mapping[str, Data] | Mapping[bytes, Data] | Mapping[Data, Data] | None = None,
+        delete: Iterable[Data] = (),
+    ) -> None:
+        """Writes and deletes keys in one transaction if the hold is still current, and raises `Lost` otherwise."""
+        keys = wire.many("delete", delete)
+        self._run(lambda: self._inner.write(put=put, delete=keys))
+
+    def proclaim(self, value: str) -> None:
+        """Changes the value that other clients see for this holder, such as a leader's address."""
+        self._run(lambda: self._inner.proclaim(value))
+
+
+class Lock:
+    """A distributed lock with the interface of `threading.Lock`. Threads may share one object or use one each.
+
+    `with` raises `Busy` after the timeout. Leaving the block releases, and then raises `Lost` if the hold was lost.
+    """
+
+    def __init__(self, run: Runner, inner: aio.Lock) -> None:
+        self._run = run
+        self._inner = inner
+        self._claimant = inner._claimant
+
+    def __repr__(self) -> str:
+        return repr(self._inner)
+
+    def __enter__(self) -> Hold:
+        claimant, ticket = self._claimant, Ticket(threading.get_ident(), block=True)
+        try:
+            entry = self._run(lambda: claimant.take(ticket, claimant.timeout))
+            return Hold(self._run, aio.Hold(claimant, ticket, entry))
+        except BaseException:
+            self._undo(ticket)
+            raise
+
+    def __exit__(
+        self, kind: type[BaseException] | None, raised: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        picked: list[Ticket] = []
+        try:
+            error = self._give_back(picked, block=True)
+        except BaseException:
+            if not picked:
+                self._give_back(picked, block=True)
+            raise
+        if error and raised is None:
+            raise error
+
+    def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
+        """Acquires the lock, or returns False if it stays busy. `held` gives the token and the loss signal."""
+        wait = self._claimant.timeout_for(blocking, timeout)
+        if wait and wait > threading.TIMEOUT_MAX:
+            raise OverflowError(f"invalid timeout {wait!r}: the maximum is threading.TIMEOUT_MAX")
+        ticket = Ticket(threading.get_ident(), block=False)
+        try:
+            self._run(lambda: self._claimant.take(ticket, wait))
+            return True
+        except Busy:
+            return False
+        except BaseException:
+            self._undo(ticket)
+            raise
+
+    def release(self) -> None:
+        """Undoes an `acquire`, and then raises `Lost` if the hold had been lost."""
+        picked: list[Ticket] = []
+        try:
+            error = self._give_back(picked, block=False)
+        except BaseException as raised:
+            if not picked and not isinstance(raised, RuntimeError):
+                self._give_back(picked, block=False)
+            raise
+        if error:
+            raise error
+
+    def locked(self) -> bool:
+        """Returns whether the lock is held through this object. Does not ask the cluster about other holders."""
+        return self._claimant.locked()
+
+    @property
+    def held(self) -> Hold:
+        """The calling thread's latest hold. Raises `RuntimeError` if it has none."""
+        return Hold(self._run, hold_of(self._claimant, threading.get_ident()))
+
+    def _undo(self, ticket: Ticket) -> Lost | None:
+        return self._run(lambda: self._claimant.give_back(ticket)) if ticket.entry else None
+
+    def _give_back(self, picked: list[Ticket], *, block: bool) -> Lost | None:
+        """Releases one acquisition. `picked` tells an interrupted caller whether the release has begun."""
+        owner = threading.get_ident()
+
+        async def give_back() -> Lost | None:
+            picked.append(self._claimant.pick(owner, block=block))
+            return await self._claimant.give_back(picked[0])
+
+        return self._run(give_back)
+
+
+class Semaphore(Lock):
+    """A distributed semaphore. Each acquisition takes the number of permits that the object was created with."""
+
+    _inner: aio.Semaphore
+
+    def release(self, n: int = 1) -> None:
+        """Undoes `n` calls of `acquire`, and then raises `Lost` if one of the holds had been lost."""
+        lost = None
+        for _ in range(wire.count("n", n)):
+            try:
+                super().release()
+            except Lost as error:
+                lost = error
+        if lost:
+            raise lost
+
+    def set_limit(self, limit: int) -> None:
+        """Changes the total number of permits. Permits that are already held stay valid."""
+        self._run(lambda: self._inner.set_limit(limit))
+
+
+class ReadWriteLock:
+    """A FIFO lock with a shared and an exclusive mode."""
+
+    def __init__(self, run: Runner, inner: aio.ReadWriteLock) -> None:
+        self.read = Lock(run, inner.read)
+        self.write = Lock(run, inner.write)
+
+
+class Election:
+    """An election, in which candidates lead in FIFO order."""
+
+    def __init__(self, run: Runner, inner: aio.Election) -> None:
+        self._run = run
+        self._inner = inner
+
+    def campaign(self, value: str = "", *, timeout: float | None = None) -> Lock:
+        """Returns a lock that stands for one term as the leader. Releasing it resigns."""
+        return Lock(self._run, self._inner.campaign(value, timeout=timeout))
+
+    def run(self, lead: Callable[[Hold], T], value: str = "") -> T | None:
+        """Calls `lead` as the leader, in this thread. After a loss, the next campaign starts once `lead` has ended.
+
+        Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
+        """
+        if inspect.iscoroutinefunction(lead):
+            raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
+        lock = self.campaign(value)
+        while True:
+            ticket = Ticket(threading.get_ident(), block=True, candidate=True)
+            try:
+                hold = self._run(functools.partial(win, lock._claimant, ticket))
+                if hold is None:
+                    return None
+                result = lead(Hold(self._run, hold))
+                if not lock._undo(ticket):
+                    return result
+            except Lost:
+                if not lock._undo(ticket):
+                    raise
+            except BaseException:
+                lock._undo(ticket)
+                raise
+
+    def leader(self) -> Leader | None:
+        """Returns the current leader, if there is one."""
+        return self._run(self._inner.leader)
+
+    def observe(self) -> View[Leader | None]:
+        """Follows the leader. The view never goes back to an earlier term."""
+        return View(self._run, self._inner.observe())

@@ -1,0 +1,223 @@
+"""The background event loop, and the threads that run application callbacks.
+
+A `KeyboardInterrupt` can arrive between any two steps of the calling thread. That thread therefore changes no shared
+state and uses only primitive locks: the pure-Python `threading.Condition` can be left locked by an interrupt.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import queue
+import selectors
+import sys
+import threading
+from collections.abc import Awaitable, Callable
+from typing import Generic, TypeVar
+
+from .._core import timing, wire
+from .._core.transport import log
+from ..errors import Closed
+
+T = TypeVar("T")
+
+
+class Signal:
+    """A flag that threads can wait for, like a read-only `threading.Event`."""
+
+    def __init__(self, inner: timing.Signal) -> None:
+        self._inner = inner
+
+    def is_set(self) -> bool:
+        """Returns whether the signal has fired."""
+        return self._inner.is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Waits for the signal. Returns False if the timeout elapses first."""
+        gate = threading.Lock()
+        gate.acquire()
+
+        def wake() -> None:
+            with contextlib.suppress(RuntimeError):  # Both the subscriber and the loop may call this.
+                gate.release()
+
+        try:
+            self._inner._subscribe(wake)
+            return gate.acquire(timeout=-1 if timeout is None else wire.seconds("timeout", timeout))
+        finally:
+            self._inner._unsubscribe(wake)
+
+
+class Threads:
+    """A pool that starts a daemon thread only if all of its threads are busy."""
+
+    def __init__(self, name: str, limit: int) -> None:
+        self._name = name
+        self._limit = limit
+        self._threads: list[threading.Thread] = []
+        self._queue: queue.SimpleQueue[Callable[[], object] | None] = queue.SimpleQueue()
+        self._idle = threading.Semaphore(0)
+
+    def submit(self, work: Callable[[], object]) -> None:
+        """Queues a call. Must run on the event loop."""
+        if not self._idle.acquire(blocking=False) and len(self._threads) < self._limit:
+            thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
+            thread.start()
+            self._threads.append(thread)
+        self._queue.put(work)
+
+    def shut_down(self) -> None:
+        """Lets the threads exit after the queued calls."""
+        for _ in self._threads:
+            self._queue.put(None)
+
+    def join(self) -> None:
+        for thread in self._threads:
+            if thread is not threading.current_thread():
+                thread.join()
+
+    def _serve(self) -> None:
+        while work := self._queue.get():
+            try:
+                work()
+            except BaseException:
+                log.exception("a callback failed")
+            del work
+            self._idle.release()
+
+
+class _Call(Generic[T]):
+    """One coroutine that a thread waits for."""
+
+    def __init__(self, start: Callable[[], Awaitable[T]]) -> None:
+        self._start = start
+        self._results: list[T] = []
+        self._error: BaseException | None = None
+        self.task: asyncio.Task[None] | None = None
+        self.finished = timing.Signal()
+
+    async def run(self) -> None:
+        try:
+            self._results.append(await self._start())
+        except Exception as error:
+            self._error = error
+
+    def result(self) -> T:
+        if self._results:
+            return self._results[0]
+        error, self._error = self._error, None
+        raise error or Closed("the client is closed")
+
+
+class _Loop:
+    """The event loop thread of one client in one process."""
+
+    def __init__(self) -> None:
+        self.callbacks = Threads("baton-callbacks", 1)
+        self.pools = {self.callbacks}
+        self.stopped = False
+        self._started = False
+        self._mutex = threading.RLock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread: threading.Thread | None = None
+        self._calls: set[asyncio.Task[None]] = set()
+        self._stop = timing.Signal()
+
+    def post(self, callback: Callable[[], object]) -> bool:
+        """Schedules a callback, or returns False if the loop has stopped."""
+        with self._mutex:
+            if self.stopped:
+                return False
+            if self._loop is None:
+                # Unlike epoll and kqueue, poll has no kernel state that a forked child would share.
+                if sys.platform == "win32":
+                    self._loop = asyncio.SelectorEventLoop()
+                else:
+                    self._loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+            if not self._started:
+                # An interrupt here can cause a second start. Only the first thread to run serves the loop.
+                threading.Thread(target=self._serve, args=(self._loop,), name="baton", daemon=True).start()
+                self._started = True
+            self._loop.call_soon_threadsafe(callback)
+            return True
+
+    def begin(self, call: _Call[T]) -> None:
+        call.task = task = asyncio.ensure_future(call.run())
+        self._calls.add(task)
+        task.add_done_callback(self._calls.discard)
+        task.add_done_callback(lambda _: call.finished._set())
+
+    def stop(self) -> None:
+        with self._mutex:
+            self.post(self._stop._set)
+            self.stopped = True
+        if self._loop:
+            Signal(self._stop).wait()
+        if self._thread:
+            self._thread.join()
+        for pool in list(self.pools):
+            pool.join()
+
+    def _serve(self, loop: asyncio.AbstractEventLoop) -> None:
+        with self._mutex:
+            if self._thread:
+                return
+            self._thread = threading.current_thread()
+        loop.run_until_complete(self._main())
+        loop.close()
+        self.callbacks.shut_down()
+
+    async def _main(self) -> None:
+        await self._stop.wait()
+        if self._calls:
+            await asyncio.wait(self._calls)
+
+
+class Runner:
+    """Runs coroutines for blocking callers. The thread starts on first use, and again in a forked child."""
+
+    def __init__(self) -> None:
+        self._loops = {os.getpid(): _Loop()}
+
+    @property
+    def loop(self) -> _Loop:
+        pid = os.getpid()
+        return self._loops.get(pid) or self._loops.setdefault(pid, _Loop())
+
+    def __call__(self, start: Callable[[], Awaitable[T]]) -> T:
+        """Returns the result of `start()`. An interrupt cancels the coroutine and waits for its cleanup."""
+        call, loop = _Call(start), self.loop
+
+        def cancel() -> None:
+            if call.task:
+                call.task.cancel()
+            else:
+                call.finished._set()
+
+        try:
+            if loop.post(lambda: loop.begin(call)):
+                Signal(call.finished).wait()
+            else:
+                # After close(), every operation either fails or finishes without suspending.
+                with contextlib.closing(call.run()) as coroutine, contextlib.suppress(StopIteration):
+                    coroutine.send(None)
+        except BaseException:
+            if loop.post(cancel):
+                Signal(call.finished).wait()
+            raise
+        return call.result()
+
+    def start(self, resource: Awaitable[object], undo: Callable[[], Awaitable[object]]) -> None:
+        """Starts a view, worker or registration, and stops it again if the caller is interrupted."""
+        try:
+            self(lambda: resource)
+        except BaseException:
+            self(undo)
+            raise
+
+    def when(self, signal: timing.Signal, callback: Callable[[], object]) -> None:
+        """Runs `callback` on the callback thread once the signal fires, or at once if the client is closed."""
+        loop = self.loop
+        if not loop.post(lambda: signal._subscribe(lambda: loop.callbacks.submit(callback))) and signal.is_set():
+            callback()

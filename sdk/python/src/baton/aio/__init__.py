@@ -1,0 +1,35 @@
+"""The asyncio API. Errors and records are those of `baton`."""
+
+from .._core.timing import Signal
+from ._client import Client
+from ._election import Election
+from ._keys import Keys
+from ._locks import Hold, Lock, ReadWriteLock, Semaphore
+from ._primitives import Barrier, Counter, Latch, RateLimiter
+from ._queue import Queue
+from ._services import Group, Membership, Registration, Service
+from ._view import View
+from ._worker import Job, Worker
+
+__all__ = [
+    "Barrier",
+    "Client",
+    "Counter",
+    "Election",
+    "Group",
+    "Hold",
+    "Job",
+    "Keys",
+    "Latch",
+    "Lock",
+    "Membership",
+    "Queue",
+    "RateLimiter",
+    "ReadWriteLock",
+    "Registration",
+    "Semaphore",
+    "Service",
+    "Signal",
+    "View",
+    "Worker",
+]

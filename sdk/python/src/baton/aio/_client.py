@@ -1,0 +1,120 @@
+"""The asyncio client."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from .._core import wire
+from .._core.claimant import Claimant
+from .._core.config import Options, load
+from .._core.engine import EngineRef
+from ..records import Capabilities
+from ._election import Election
+from ._keys import Keys
+from ._locks import Lock, ReadWriteLock, Semaphore
+from ._primitives import Barrier, Counter, Latch, RateLimiter
+from ._queue import Queue
+from ._services import Group, Service
+from ._view import View
+from ._worker import calling_worker
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Client:
+    """A connection to a cluster for the tasks of one event loop. Creating a client does no IO.
+
+    The session is renewed on that event loop, so blocking the loop for most of the TTL loses all holds.
+    """
+
+    def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
+        self._engine = EngineRef(load(endpoints, options))
+        self.kv: Keys = Keys(self._engine)
+        """The key-value store."""
+
+    def __repr__(self) -> str:
+        return f"<Baton client of {', '.join(map(str, self._engine().config.endpoints))}>"
+
+    async def __aenter__(self) -> Client:
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent."""
+        await self._close(asyncio.current_task())
+
+    async def _close(self, owner: object) -> None:
+        if calling_worker() in self._engine().running.values():
+            raise RuntimeError("a job handler cannot close its client, which waits for handlers: call Worker.stop()")
+        await self._engine().close(owner)
+
+    def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
+        """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""
+        return Lock(Claimant(self._engine, {"lock": name, "also": wire.many("also", also), "value": value}, timeout))
+
+    def rlock(self, name: str, *, timeout: float | None = None, value: str = "") -> Lock:
+        """Returns an exclusive lock that its holder can acquire again through the same object."""
+        return Lock(Claimant(self._engine, {"lock": name, "value": value}, timeout, reentrant=True))
+
+    def rwlock(self, name: str, *, timeout: float | None = None, value: str = "") -> ReadWriteLock:
+        """Returns a lock with a shared `read` mode and an exclusive `write` mode."""
+        return ReadWriteLock(self._engine, name, timeout, value)
+
+    def semaphore(
+        self, name: str, limit: int, *, permits: int = 1, timeout: float | None = None, value: str = ""
+    ) -> Semaphore:
+        """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
+        body = {"semaphore": name, "limit": wire.count("limit", limit), "permits": wire.count("permits", permits)}
+        return Semaphore(Claimant(self._engine, {**body, "value": value}, timeout))
+
+    def election(self, name: str) -> Election:
+        """Returns an election."""
+        return Election(self._engine, name)
+
+    def queue(self, name: str) -> Queue:
+        """Returns a job queue."""
+        return Queue(self._engine, name)
+
+    def barrier(self, name: str) -> Barrier:
+        """Returns a barrier."""
+        return Barrier(self._engine, name)
+
+    def latch(self, name: str, count: int) -> Latch:
+        """Returns a latch that opens after `count` arrivals."""
+        return Latch(self._engine, name, count)
+
+    def counter(self, name: str) -> Counter:
+        """Returns a counter."""
+        return Counter(self._engine, name)
+
+    def rate_limiter(self, name: str, limit: int, *, period: float = 1, burst: int | None = None) -> RateLimiter:
+        """Returns a limiter of `limit` permits per `period` seconds. `burst` defaults to `limit`."""
+        return RateLimiter(self._engine, name, limit, period, burst)
+
+    def service(self, name: str) -> Service:
+        """Returns a service, for registration and discovery."""
+        return Service(self._engine, name)
+
+    def group(self, name: str) -> Group:
+        """Returns a group."""
+        return Group(self._engine, name)
+
+    def config(self, prefix: str) -> View[dict[str, str]]:
+        """Follows the values under a prefix, by key without the prefix."""
+        return View(self._engine, "/v1/follow", {"prefix": prefix}, lambda message: dict(message.get("values", {})))
+
+    async def capabilities(self) -> Capabilities:
+        """Returns the version, features and limits of the current endpoint."""
+        found = await self._engine().read("/v1/capabilities", {})
+        return Capabilities(
+            found.get("version", ""),
+            frozenset(found.get("features", ())),
+            frozenset(found.get("paths", ())),
+            found.get("min_ttl_ms", 0) / 1000,
+            int(found.get("max_request_bytes", 0)),
+        )

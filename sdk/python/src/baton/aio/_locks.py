@@ -1,0 +1,191 @@
+"""Locks, semaphores and their holds."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import sys
+from collections.abc import Iterable, Mapping
+from types import TracebackType
+
+from .._core import wire
+from .._core.claimant import Claimant, Ticket
+from .._core.engine import EngineRef
+from .._core.session import Entry
+from .._core.timing import Signal
+from .._core.transport import Request, request_id
+from ..errors import Busy, Lost
+from ..records import Data
+
+
+class Hold:
+    """An acquired lock, leadership or set of permits."""
+
+    def __init__(self, claimant: Claimant, ticket: Ticket, entry: Entry) -> None:
+        self._claimant = claimant
+        self._ticket = ticket
+        self._entry = entry
+        self.token: int = entry.token
+        """Fencing token, greater than that of every earlier exclusive holder."""
+        self.key: bytes = base64.b64decode(entry.key)
+        """The key that represents the hold. Its create revision is the token."""
+        self.lost: Signal = entry.lost
+        """Fires when the hold is lost, but not when it is released."""
+        self.release_requested: Signal = entry.release_requested
+        """Fires when another client asks the holder to release. The request is advisory."""
+
+    def __repr__(self) -> str:
+        return f"<hold of {self._claimant} with token {self.token}>"
+
+    def check(self) -> None:
+        """Raises `Lost` unless the hold is still safe. Reads the clock and does no IO."""
+        self._entry.check()
+
+    async def release(self) -> None:
+        """Releases the hold, and then raises `Lost` if it had been lost. Releasing again has no effect."""
+        if error := await self._claimant.release_early(self._ticket):
+            raise error
+
+    async def put(self, key: Data, value: Data) -> None:
+        """Writes a key if the hold is still current, and raises `Lost` otherwise."""
+        await self.write(put={key: value})
+
+    async def delete(self, key: Data) -> None:
+        """Deletes a key if the hold is still current, and raises `Lost` otherwise."""
+        await self.write(delete=[key])
+
+    async def write(
+        self,
+        *,
+        put: Mapping[str, Data] | Mapping[bytes, Data] | Mapping[Data, Data] | None = None,
+        delete: Iterable[Data] = (),
+    ) -> None:
+        """Writes and deletes keys in one transaction if the hold is still current, and raises `Lost` otherwise."""
+        operations = [wire.put_op(key, value) for key, value in (put or {}).items()]
+        operations += [
+            {"request_delete_range": {"key": wire.encode("key", key)}} for key in wire.many("delete", delete)
+        ]
+        self.check()
+        fence = {"key": self._entry.key, "target": "CREATE", "result": "EQUAL", "create_revision": str(self.token)}
+        headers = {**request_id(), "Grpc-Metadata-Baton-Fencing-Token": str(self.token)}
+        request = Request("/v3/kv/txn", {"compare": [fence], "success": operations}, headers, write=True)
+        if not (await self._claimant.engine().send(request)).get("succeeded"):
+            message = f"the write was refused: {self._claimant} is no longer held with token {self.token}"
+            if not self._entry.ended:
+                self._entry.lose(Lost(message, "RELEASED"))
+            raise Lost(message, "RELEASED")
+
+    async def proclaim(self, value: str) -> None:
+        """Changes the value that other clients see for this holder, such as a leader's address."""
+        self.check()
+        body = {self._claimant.kind: self._claimant.name, "fencing_token": str(self.token), "value": value}
+        await self._claimant.engine().write("/v1/proclaim", body)
+
+
+class Block:
+    """Cancels a task when its hold is lost, and turns that cancellation into `Lost`."""
+
+    def __init__(self, hold: Hold) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._task = task
+        self._hold = hold
+        self._inside = True
+        self._cancelled = False
+        if sys.version_info >= (3, 11):
+            self._earlier_requests = task.cancelling()
+        hold.lost._subscribe(self._on_loss)
+
+    def _on_loss(self) -> None:
+        # Deferred, so that the task is suspended and receives the cancellation inside the block.
+        self._task.get_loop().call_soon(self._cancel)
+
+    def _cancel(self) -> None:
+        if self._inside:
+            self._cancelled = self._task.cancel()
+
+    async def leave(self, raised: BaseException | None) -> None:
+        self._inside = False
+        self._hold.lost._unsubscribe(self._on_loss)
+        claimant = self._hold._claimant
+        ours = self._cancelled
+        if sys.version_info >= (3, 11):
+            ours = ours and self._task.uncancel() <= self._earlier_requests
+        elif ours:
+            # Without a count of the requests, assume that a lost enclosing block has cancelled the task as well.
+            ours = not any(entry.lost.is_set() for entry in claimant.engine().blocks.get(self._task, [])[:-1])
+        error = await claimant.give_back(self._hold._ticket)
+        if error and (raised is None or (ours and isinstance(raised, asyncio.CancelledError))):
+            raise error from None
+
+
+class Lock:
+    """A distributed lock. Tasks may share one object or use one each.
+
+    `async with` raises `Busy` after the timeout. A loss cancels the block, which then ends with `Lost`.
+    """
+
+    def __init__(self, claimant: Claimant) -> None:
+        self._claimant = claimant
+        self._blocks: dict[Ticket, Block] = {}
+
+    def __repr__(self) -> str:
+        return f"<{'locked' if self.locked() else 'unlocked'} {self._claimant} object at {id(self):#x}>"
+
+    async def __aenter__(self) -> Hold:
+        ticket = Ticket(asyncio.current_task(), block=True)
+        hold = Hold(self._claimant, ticket, await self._claimant.take(ticket, self._claimant.timeout))
+        self._blocks[ticket] = Block(hold)
+        return hold
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, raised: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._blocks.pop(self._claimant.pick(asyncio.current_task(), block=True)).leave(raised)
+
+    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
+        """Acquires the lock, or returns False if it stays busy. A loss does not cancel the task: see `held`."""
+        ticket = Ticket(asyncio.current_task(), block=False)
+        try:
+            await self._claimant.take(ticket, self._claimant.timeout_for(blocking, timeout))
+        except Busy:
+            return False
+        return True
+
+    async def release(self) -> None:
+        """Undoes an `acquire`, and then raises `Lost` if the hold had been lost."""
+        if error := await self._claimant.give_back(self._claimant.pick(asyncio.current_task(), block=False)):
+            raise error
+
+    def locked(self) -> bool:
+        """Returns whether the lock is held through this object. Does not ask the cluster about other holders."""
+        return self._claimant.locked()
+
+    @property
+    def held(self) -> Hold:
+        """The calling task's latest hold. Raises `RuntimeError` if it has none."""
+        return hold_of(self._claimant, asyncio.current_task())
+
+
+class Semaphore(Lock):
+    """A distributed semaphore. Each acquisition takes the number of permits that the object was created with."""
+
+    async def set_limit(self, limit: int) -> None:
+        """Changes the total number of permits. Permits that are already held stay valid."""
+        body = {"semaphore": self._claimant.name, "limit": wire.count("limit", limit)}
+        await self._claimant.engine().write("/v1/semaphore/limit", body)
+
+
+class ReadWriteLock:
+    """A FIFO lock with a shared and an exclusive mode."""
+
+    def __init__(self, engine: EngineRef, name: str, timeout: float | None, value: str) -> None:
+        self.read = Lock(Claimant(engine, {"lock": name, "value": value, "read": True}, timeout))
+        self.write = Lock(Claimant(engine, {"lock": name, "value": value}, timeout))
+
+
+def hold_of(claimant: Claimant, owner: object) -> Hold:
+    found = claimant.newest(owner)
+    if found is None:
+        raise RuntimeError(f"the caller has not acquired {claimant} through this object")
+    return Hold(claimant, *found)

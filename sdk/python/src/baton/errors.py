@@ -1,0 +1,81 @@
+"""The exceptions of the SDK."""
+
+from __future__ import annotations
+
+
+class BatonError(Exception):
+    """Base class of all errors. `reason` is the server's `Error.Reason`, or empty if the client raised the error."""
+
+    def __init__(self, message: str, reason: str = "") -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+class Busy(BatonError):
+    """The resource was not free at once, or within the timeout."""
+
+
+class Lost(BatonError):
+    """The hold or job is no longer safe to rely on.
+
+    `code` is the name of a `Lost.Code`, such as `RENEWAL_FAILED`, and `reason` describes the cause.
+    """
+
+    def __init__(self, message: str, code: str = "CODE_UNSPECIFIED") -> None:
+        super().__init__(message, message)
+        self.code = code
+
+
+class Deadlock(BatonError):
+    """Waiting would deadlock. The message describes the cycle."""
+
+
+class Denied(BatonError):
+    """The credentials are wrong or missing, or the user lacks a permission."""
+
+
+class Unavailable(BatonError):
+    """No endpoint served the call, which had no effect. The message names each endpoint and its last failure."""
+
+
+class OutcomeUnknown(BatonError):
+    """A write was sent but not confirmed. It may have taken effect."""
+
+
+class Unsupported(BatonError):
+    """The server or its cluster does not support the call."""
+
+
+class Invalid(BatonError, ValueError):
+    """An argument or a configuration value is invalid."""
+
+
+class NotFound(BatonError):
+    """The object does not exist."""
+
+
+class Conflict(BatonError):
+    """The request conflicts with the stored state, such as a semaphore's limit."""
+
+
+class QuotaExceeded(BatonError):
+    """A quota or the store's size limit would be exceeded."""
+
+
+class QueueFull(BatonError):
+    """The queue's capacity would be exceeded."""
+
+
+class Closed(BatonError):
+    """The client is closed."""
+
+
+class JobFailed(Exception):
+    """Raised by a job handler to choose the retry delay in seconds, or to dead-letter the job at once."""
+
+    def __init__(self, reason: str, *, retry_in: float | None = None, permanent: bool = False) -> None:
+        super().__init__(reason)
+        if retry_in is not None and not 0 <= retry_in < float("inf"):
+            raise Invalid(f"invalid retry_in {retry_in!r}: expected a non-negative number of seconds")
+        self.retry_in = retry_in
+        self.permanent = permanent

@@ -1,0 +1,24 @@
+"""pytest fixtures. Installing the package registers them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from ._threaded.client import Client
+from .testing import Server
+
+
+@pytest.fixture(scope="session")
+def baton_server() -> Iterator[Server]:
+    """A real Baton server. All tests of the run share it, and its data."""
+    with Server() as server:
+        yield server
+
+
+@pytest.fixture
+def baton_client(baton_server: Server) -> Iterator[Client]:
+    """A client of `baton_server`. Its holds are released when the test ends."""
+    with baton_server.client() as client:
+        yield client

@@ -1,0 +1,110 @@
+"""Plain values that the threaded API and the asyncio API share. Durations are in seconds."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Literal, Union
+
+Data = Union[str, bytes]
+"""A key or a value. Text is encoded as UTF-8."""
+
+Payload = Union[str, bytes, dict[str, Any], list[Any]]
+"""The content of a job. A dict or a list is encoded as JSON."""
+
+Status = Literal["READY", "DRAINING", "FAILING"]
+
+
+@dataclass(frozen=True)
+class Capabilities:
+    """The version, features and limits of a member."""
+
+    version: str
+    features: frozenset[str]
+    paths: frozenset[str]
+    min_ttl: float
+    max_request_bytes: int
+
+
+@dataclass(frozen=True)
+class KeyValue:
+    """A stored key. `revision` is that of its last modification."""
+
+    key: bytes
+    value: bytes
+    revision: int
+
+
+@dataclass(frozen=True)
+class Leader:
+    """The leader of an election. A later leader has a higher token."""
+
+    token: int
+    value: str
+    label: str
+
+
+@dataclass(frozen=True)
+class Instance:
+    """One process of a service. `id` defaults to the address."""
+
+    address: str
+    id: str = ""
+    weight: int = 1
+    status: Status = "READY"
+    metadata: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class NewJob:
+    """A job for `Queue.push_many`. The fields are those of `Queue.push`."""
+
+    payload: Payload
+    priority: int | None = None
+    delay: float = 0
+    group: str = ""
+    key: str = ""
+
+
+@dataclass(frozen=True)
+class Pushed:
+    """The result of a push. `existed` means that a job with the same key was already queued."""
+
+    id: str
+    existed: bool
+
+
+@dataclass(frozen=True)
+class DeadJob:
+    """A job in the dead-letter queue."""
+
+    id: str
+    data: bytes
+    attempts: int
+    last_error: str
+
+
+@dataclass(frozen=True)
+class QueueStats:
+    """The number of jobs in each state, and of idle workers."""
+
+    available: int
+    claimed: int
+    delayed: int
+    blocked: int
+    dead: int
+    idle_workers: int
+
+
+@dataclass(frozen=True)
+class QueuePolicy:
+    """Settings that are stored with a queue. `None` means that a setting is not specified."""
+
+    attempts: int | None = None
+    backoff: float | None = None
+    backoff_max: float | None = None
+    jitter_percent: int | None = None
+    time_limit: float | None = None
+    capacity: int | None = None
+    dead_retention: float | None = None
+    concurrency: int | None = None
