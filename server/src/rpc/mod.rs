@@ -7,6 +7,7 @@ mod limits;
 pub(crate) mod metadata;
 mod priority;
 mod rate_limit;
+pub(crate) mod reason;
 pub(crate) mod receipt;
 pub(crate) mod validate;
 pub(crate) mod write;

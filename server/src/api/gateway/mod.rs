@@ -3,7 +3,6 @@
 //! Routes come from the HTTP annotations in the `.proto` files. Each request becomes an in-process gRPC call, which is
 //! authorized, measured and handled like a remote one; only the message encoding differs.
 
-mod error;
 mod field_error;
 mod field_scan;
 #[cfg(any(test, fuzzing))]
@@ -18,6 +17,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use baton_proto::v1::error::Reason;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
@@ -32,11 +32,11 @@ use tonic::codec::{EncodeBody, Streaming};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-use super::http::{Answer, MountedHandler, RequestBody};
+use super::http::{Answer, CallError, MountedHandler, RequestBody, disable_proxy_buffering};
 use crate::base::ack_timeout::AckTimeout;
 use crate::core::overload::Reservation;
 use crate::rpc::metadata::parse_timeout;
-use error::CallError;
+use crate::rpc::reason::with_reason;
 use validation::{Validation, Warnings};
 
 /// Legacy aliases of `/v3/`.
@@ -127,7 +127,7 @@ impl Gateway {
             Some(rest) => self.methods.get(&format!("/v3/{rest}")),
             None => self.methods.get(path),
         };
-        method.ok_or_else(|| Status::not_found("Not Found"))
+        method.ok_or_else(|| with_reason(Status::not_found("Not Found"), Reason::Unsupported))
     }
 
     async fn answers(
@@ -224,6 +224,7 @@ impl Responses {
             [&text, &b"\n"[..]].concat().into()
         });
         let mut answer = answer(metadata, lines);
+        disable_proxy_buffering(&mut answer);
         if let Some(max) = ack_timeout {
             answer.extensions_mut().insert(max);
         }

@@ -165,7 +165,7 @@ impl pb::auth_server::Auth for Auth {
         let caller = self.rpc.admit(&request)?;
         let mut request = request.into_inner();
         if request.name.is_empty() {
-            return Err(RpcError::UserEmpty.into());
+            return Err(RpcError::NewUserEmpty.into());
         }
         let password = std::mem::take(&mut request.password);
         let has_none = request.options.is_some_and(|options| options.no_password);

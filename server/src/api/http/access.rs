@@ -1,12 +1,14 @@
 //! CORS and the host allowlist (`--cors`, `--host-whitelist`).
 
+use baton_proto::v1::error::Reason;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
     HeaderValue, ORIGIN,
 };
 use http::{StatusCode, request};
+use tonic::Code;
 
-use super::{Answer, Encrypted, error};
+use super::{Answer, CallError, Encrypted, error, is_rpc_path};
 
 /// Allowlists of origins and hosts. A list that is empty or contains `*` allows everything.
 pub(super) struct Access {
@@ -50,9 +52,10 @@ impl Access {
             host,
             "rejecting HTTP request: its host is not in --host-whitelist"
         );
-        Some(error(
+        Some(deny(
+            request,
             StatusCode::MISDIRECTED_REQUEST,
-            format_args!(
+            format!(
                 "The host {host:?} is not allowed. The server rejects unknown hosts to prevent DNS rebinding \
                  (CVE-2018-5702).\nTo allow this host, add it to --host-whitelist."
             ),
@@ -68,6 +71,20 @@ impl Access {
         let is_allowed = origin.to_str().is_ok_and(|origin| self.origins.has(origin));
         is_allowed.then(|| origin.clone())
     }
+}
+
+/// Builds the response to a request that an allowlist rejects: JSON for an RPC, and text otherwise.
+pub(super) fn deny(request: &request::Parts, status: StatusCode, message: String) -> Answer {
+    if !is_rpc_path(request.uri.path()) {
+        return error(status, message);
+    }
+    let denied = CallError::rejected(
+        status,
+        Code::PermissionDenied,
+        Reason::PermissionDenied,
+        message,
+    );
+    denied.into_response(false)
 }
 
 /// Whether a request is same-origin or has no `Origin` header.

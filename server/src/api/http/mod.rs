@@ -2,6 +2,7 @@
 
 mod access;
 mod body;
+mod call_error;
 mod health;
 mod probe;
 mod quota_metrics;
@@ -24,8 +25,9 @@ use crate::storage::state_hash::StateHash;
 use crate::telemetry::metrics::{self, Metrics};
 use access::Access;
 pub use body::{BodyError, RequestBody};
+pub(crate) use call_error::CallError;
 use routes::Page;
-pub use routes::{MOUNTS, RPC_MOUNTS, page_paths};
+pub use routes::{MOUNTS, RPC_MOUNTS, is_rpc_path, page_paths};
 
 /// An HTTP response with a complete or streaming body.
 ///
@@ -116,8 +118,7 @@ impl Http {
         let http = Arc::new(self);
         Arc::new(move |paths, request| {
             let http = Arc::clone(&http);
-            let path = request.uri().path();
-            let is_rpc = RPC_MOUNTS.iter().any(|prefix| path.starts_with(prefix));
+            let is_rpc = is_rpc_path(request.uri().path());
             let answer = async move { http.answer(paths, request).await };
             // Pages read the state, so they must not block this thread while a heavy entry holds its lock.
             match is_rpc {
@@ -140,7 +141,7 @@ impl Http {
         if request.headers.contains_key(UPGRADE) && origin.is_none() && !access::is_own(&request) {
             let refusal =
                 "WebSocket connections from this origin are not allowed: add the origin to --cors";
-            return error(StatusCode::FORBIDDEN, refusal);
+            return access::deny(&request, StatusCode::FORBIDDEN, refusal.to_owned());
         }
         let path = request.uri.path();
         let mut mounts = self.mounts.iter();
@@ -314,6 +315,12 @@ pub(crate) fn answer(
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     answer
+}
+
+/// Marks a response as a stream, which nginx would otherwise hold back until its buffer is full.
+pub(crate) fn disable_proxy_buffering(answer: &mut Answer) {
+    let headers = answer.headers_mut();
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
 }
 
 fn text(status: StatusCode, body: impl Into<Bytes>) -> Answer {

@@ -8,6 +8,11 @@ pub const MOUNTS: [&str; 6] = ["/v1/", "/v3/", "/v3alpha/", "/v3beta/", "/v2/", 
 /// The mounts of the gRPC gateway.
 pub const RPC_MOUNTS: &[&str] = MOUNTS.as_slice().split_at(4).0;
 
+/// Whether `path` is under one of the gateway's mounts.
+pub fn is_rpc_path(path: &str) -> bool {
+    RPC_MOUNTS.iter().any(|prefix| path.starts_with(prefix))
+}
+
 /// A page that this module serves itself.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Page {

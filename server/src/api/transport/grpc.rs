@@ -4,9 +4,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use baton_proto::v1::error::Reason;
 use bytes::Bytes;
 use futures_util::future::{Either, FutureExt};
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::body::{Body, Frame, SizeHint};
 use tonic::{Code, Status};
 use tower::BoxError;
@@ -16,6 +17,7 @@ use crate::api::grpc::AuthInterceptor;
 use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
+use crate::rpc::reason::{self, default_reason};
 use crate::rpc::receipt::Receipt;
 use crate::telemetry::metrics::{Call, Calls, Received};
 
@@ -32,6 +34,7 @@ fn is_urgent(path: &str) -> bool {
         "/etcdserverpb.Lease/LeaseKeepAlive"
             | "/baton.v1.Baton/Hold"
             | "/baton.v1.Baton/ExtendJobs"
+            | "/baton.v1.Baton/RenewSession"
     ) || path.starts_with("/baton.peer.")
 }
 
@@ -114,6 +117,27 @@ fn translate_decode_error(headers: &mut HeaderMap) {
     if let Some(refusal) = refusal {
         overwrite(headers, &refusal);
     }
+}
+
+/// Adds a reason to a failure that has none, which means that it did not come from a handler.
+fn add_default_reason(headers: &mut HeaderMap) {
+    let code = headers
+        .get(STATUS)
+        .map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
+    if code == Code::Ok || headers.contains_key(reason::METADATA_KEY) {
+        return;
+    }
+    // tonic reports a malformed message as an internal error.
+    let is_malformed =
+        header(headers, MESSAGE).is_some_and(|it| it.starts_with("failed%20to%20decode"));
+    let reason = match is_malformed {
+        true => Reason::InvalidArgument,
+        false => default_reason(code),
+    };
+    headers.insert(
+        reason::METADATA_KEY,
+        HeaderValue::from_static(reason.as_str_name()),
+    );
 }
 
 fn overwrite(headers: &mut HeaderMap, status: &Status) {
@@ -244,6 +268,7 @@ impl Counted {
             return;
         }
         translate_decode_error(headers);
+        add_default_reason(headers);
         let code = header(headers, STATUS).and_then(|code| code.parse().ok());
         if let Some(receipt) = self.receipt.take() {
             receipt.delivered();

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use baton_proto::v1::error::Reason;
 use bytes::Bytes;
 use futures_util::future::{Either, FutureExt, ready};
 use http::header::UPGRADE;
@@ -38,11 +39,12 @@ use tonic::Status;
 use tower::BoxError;
 
 use super::grpc::AuthInterceptor;
-use super::http::{Encrypted, Handler, Paths, RequestBody, UpgradeGuard};
+use super::http::{CallError, Encrypted, Handler, Paths, RequestBody, UpgradeGuard, is_rpc_path};
 pub use crate::auth::ClientCertificate;
 use crate::base::ack_timeout::AckTimeout;
 use crate::config::Config;
 use crate::core::overload::Reservation;
+use crate::rpc::reason::with_reason;
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
 
@@ -368,7 +370,7 @@ where
         let ack_timeout = ack_timeout.clone();
         let call = slot.begin_call();
         let answer = match slot.is_monitoring_only() && !is_for_monitoring(&request) {
-            true => Either::Left(ready(refuse(is_grpc(&request)))),
+            true => Either::Left(ready(refuse(&request))),
             false => Either::Right(answer(protocols, &handlers, request)),
         };
         Either::Right(answer.map(move |mut answer| {
@@ -400,12 +402,18 @@ where
 }
 
 /// Returns the response for a client that is rejected for lack of file descriptors.
-fn refuse(is_grpc: bool) -> Response<Content> {
+fn refuse(request: &Request<Incoming>) -> Response<Content> {
     const REASON: &str =
         "this member has no file descriptors left for more clients; see the server log";
     connection_limit::count_refusal();
-    if is_grpc {
-        return Status::unavailable(REASON).into_http().map(Content::Http);
+    let status = with_reason(Status::unavailable(REASON), Reason::Unavailable);
+    if is_grpc(request) {
+        return status.into_http().map(Content::Http);
+    }
+    if is_rpc_path(request.uri().path()) {
+        return CallError::from(status)
+            .into_response(false)
+            .map(Content::Http);
     }
     let mut refusal = Response::new(Content::Http(REASON.to_owned().boxed_unsync()));
     *refusal.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;

@@ -20,7 +20,7 @@ use super::form::Form;
 use super::request::Request;
 use super::watchers::WatchSpec;
 use super::{V2, json, key_of, now};
-use crate::api::http::{Answer, BodyError, answer, method_not_allowed};
+use crate::api::http::{Answer, BodyError, answer, disable_proxy_buffering, method_not_allowed};
 use crate::core::ProposeError;
 use crate::core::admission::pair_cost;
 use crate::core::proposal::Proposal;
@@ -271,7 +271,9 @@ fn full_response(text: Vec<u8>) -> Answer {
 /// Streams each line as a single chunk, because C clients treat one read as a complete message.
 fn streaming_response(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> Answer {
     let frames = lines.map(|line| Ok::<_, Infallible>(Frame::data(line.into())));
-    Answer::new(StreamBody::new(frames).boxed_unsync())
+    let mut answer = Answer::new(StreamBody::new(frames).boxed_unsync());
+    disable_proxy_buffering(&mut answer);
+    answer
 }
 
 /// Builds the error for a request that the cluster did not execute, or whose outcome is unknown.

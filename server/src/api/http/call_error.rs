@@ -1,20 +1,22 @@
-//! Gateway errors: gRPC statuses as HTTP responses, or as the last message of a stream.
+//! Errors of RPCs over HTTP: gRPC statuses as JSON responses, or as the last message of a stream.
 
+use baton_proto::v1::error::Reason;
 use http::StatusCode;
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http_body_util::{BodyExt, Full};
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use crate::api::http::{Answer, BodyError};
-use crate::rpc::error::RpcError;
+use super::{Answer, BodyError};
+use crate::rpc::reason::reason_of;
 
 /// The error with which a gateway call fails.
 #[derive(Debug)]
-pub(super) struct CallError {
+pub(crate) struct CallError {
     status: StatusCode,
     code: Code,
     message: String,
+    reason: Reason,
 }
 
 /// etcd 3.4 and 3.5 put the text in `error`, later versions in `message`.
@@ -23,6 +25,7 @@ struct UnaryError<'a> {
     error: &'a str,
     code: i32,
     message: &'a str,
+    reason: &'a str,
 }
 
 #[derive(Serialize)]
@@ -38,13 +41,29 @@ struct Details<'a> {
     grpc_code: i32,
     http_code: u16,
     http_status: &'a str,
+    reason: &'a str,
 }
 
 impl CallError {
+    /// Creates the error for a call that was rejected before it reached the gateway.
+    pub(crate) fn rejected(
+        status: StatusCode,
+        code: Code,
+        reason: Reason,
+        message: String,
+    ) -> Self {
+        Self {
+            status,
+            code,
+            message,
+            reason,
+        }
+    }
+
     /// Encodes the error as JSON, either as a unary response or as the last message of a stream.
-    pub(super) fn text(&self, is_in_stream: bool) -> String {
+    pub(crate) fn text(&self, is_in_stream: bool) -> String {
         let code = self.code.into();
-        let message = &self.message;
+        let (message, reason) = (&self.message, self.reason.as_str_name());
         let text = if is_in_stream {
             serde_json::to_string(&StreamError {
                 error: Details {
@@ -53,6 +72,7 @@ impl CallError {
                     grpc_code: code,
                     http_code: self.status.as_u16(),
                     http_status: self.status.canonical_reason().unwrap_or_default(),
+                    reason,
                 },
             })
         } else {
@@ -60,13 +80,14 @@ impl CallError {
                 error: message,
                 code,
                 message,
+                reason,
             })
         };
         text.unwrap_or_default()
     }
 
     /// Builds the HTTP response for a call that failed before its first message.
-    pub(super) fn into_response(self, is_of_stream: bool) -> Answer {
+    pub(crate) fn into_response(self, is_of_stream: bool) -> Answer {
         let text = self.text(is_of_stream) + if is_of_stream { "\n" } else { "" };
         let mut answer = Answer::new(Full::from(text).boxed_unsync());
         *answer.status_mut() = self.status;
@@ -78,7 +99,7 @@ impl CallError {
                     headers.insert(WWW_AUTHENTICATE, message);
                 }
             }
-            StatusCode::TOO_MANY_REQUESTS if is_shed(&self.message) => {
+            StatusCode::TOO_MANY_REQUESTS if self.reason == Reason::Overloaded => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }
             // The rest of the request may never arrive. Over HTTP/2, hyper strips this header and the connection stays open.
@@ -93,36 +114,29 @@ impl CallError {
 
 impl From<Status> for CallError {
     fn from(status: Status) -> Self {
+        let reason = reason_of(&status);
         Self {
-            status: match is_shed(status.message()) {
-                true => StatusCode::TOO_MANY_REQUESTS,
-                false => http_status(status.code()),
+            status: match reason {
+                // The gRPC code of a shed request is `Unknown`, as in etcd.
+                Reason::Overloaded => StatusCode::TOO_MANY_REQUESTS,
+                _ => http_status(status.code()),
             },
             code: status.code(),
             message: status.message().to_owned(),
+            reason,
         }
     }
 }
 
 impl From<BodyError> for CallError {
     fn from(unread: BodyError) -> Self {
-        let code = match unread.status {
-            StatusCode::PAYLOAD_TOO_LARGE => Code::ResourceExhausted,
-            StatusCode::REQUEST_TIMEOUT => Code::DeadlineExceeded,
-            _ => Code::InvalidArgument,
+        let (code, reason) = match unread.status {
+            StatusCode::PAYLOAD_TOO_LARGE => (Code::ResourceExhausted, Reason::InvalidArgument),
+            StatusCode::REQUEST_TIMEOUT => (Code::DeadlineExceeded, Reason::Unavailable),
+            _ => (Code::InvalidArgument, Reason::InvalidArgument),
         };
-        Self {
-            status: unread.status,
-            code,
-            message: unread.reason,
-        }
+        Self::rejected(unread.status, code, reason, unread.reason)
     }
-}
-
-/// Whether an error means that the request had no effect and may succeed soon. The gRPC code does not tell.
-fn is_shed(message: &str) -> bool {
-    message == RpcError::TooManyRequests.wire().1
-        || message.starts_with("baton: rate limit exceeded")
 }
 
 /// Maps a gRPC code to an HTTP status, as etcd's gateway does since 3.6.
@@ -149,6 +163,7 @@ fn http_status(code: Code) -> StatusCode {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rpc::error::RpcError;
 
     #[test]
     fn a_shed_request_is_told_to_retry_later() {
