@@ -30,7 +30,10 @@ impl Addresses {
             advertise_peers: urls(settings, "initial-advertise-peer-urls")?,
             advertise_clients: urls(settings, "advertise-client-urls")?,
         };
-        if settings.is_given("listen-client-urls") && !settings.is_given("advertise-client-urls") {
+        if settings.is_given("listen-client-urls")
+            && !settings.is_given("advertise-client-urls")
+            && !settings.is_on("dev")
+        {
             return Err(
                 "--advertise-client-urls is required when --listen-client-urls is set explicitly"
                     .to_owned(),

@@ -80,6 +80,13 @@ pub(super) const COMMANDS: &[Flag] = &[
         "Print the version and exit.",
     ),
     flag(
+        "dev",
+        "false",
+        Bool,
+        Honored,
+        "Start a disposable single-member cluster on free ports, print its URL, and exit with the parent process. Environment variables are ignored.",
+    ),
+    flag(
         "config-file",
         "",
         Text,
@@ -226,6 +233,9 @@ Usage:
 
   batond [flags]
     Start a member of a Baton cluster.
+
+  batond --dev [flags]
+    Start a server for development and tests, with temporary data, and print its URL.
 
   batond inspect <data-dir> [--entries]
     Print the Raft vote, log and applied state of a data directory as JSON.

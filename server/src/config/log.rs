@@ -93,7 +93,7 @@ fn log_format(text: &str) -> Result<Option<LogFormat>, String> {
 }
 
 /// Parses `--log-outputs`. `systemd/journal` maps to standard error, which systemd connects to the journal.
-fn log_outputs(text: &str) -> Vec<LogOutput> {
+pub(super) fn log_outputs(text: &str) -> Vec<LogOutput> {
     let outputs: Vec<_> = list(text)
         .iter()
         .map(|output| match output.as_str() {

@@ -9,6 +9,7 @@ mod auth;
 mod bootstrap;
 mod compaction;
 mod data_checks;
+mod dev;
 mod discovery;
 mod file;
 mod first_start;
@@ -30,6 +31,7 @@ pub use advertised::is_same_address;
 pub use bootstrap::{Bootstrap, BootstrapMember, cluster_id, member_id};
 pub use compaction::{AutoCompaction, Compaction};
 pub use data_checks::DataChecks;
+pub use dev::Dev;
 pub use discovery::{Discovery, Registry};
 pub use first_start::{FirstStart, InitialClusterState};
 pub use gates::Feature;
@@ -66,6 +68,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The WAL directory, if it is not the default inside `data_dir`.
     pub wal_dir: Option<PathBuf>,
+    /// Set with `--dev`, in which case the process creates `data_dir` and removes it on exit.
+    pub dev: Option<Dev>,
 
     /// Listen and advertise URLs.
     pub addresses: Addresses,
@@ -314,7 +318,9 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         }
     };
     warnings.extend(gates::check(settings.text("feature-gates"))?);
+    let dev = Dev::resolve(&settings);
     let data_dir = match settings.text("data-dir") {
+        _ if dev.is_some() => dev::data_dir(),
         "" => {
             let default = format!("{name}.etcd");
             warnings.push(format!(
@@ -339,6 +345,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         name,
         data_dir,
         wal_dir: wal_dir.map(PathBuf::from),
+        dev,
         client_tls,
         peer_tls,
         addresses,

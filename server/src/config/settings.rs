@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::flags::{self, Effect, Flag};
 use super::value::{self, Kind};
-use super::{ConfigError, file};
+use super::{ConfigError, dev, file};
 
 /// Explicitly set values by flag name. Each is valid for its flag's kind.
 #[derive(Debug, Default)]
@@ -83,6 +83,11 @@ impl Settings {
     /// Whether a flag was set explicitly.
     pub(super) fn is_given(&self, name: &str) -> bool {
         self.given.contains_key(name)
+    }
+
+    /// Returns the names of the flags that were set explicitly.
+    pub(super) fn given_names(&self) -> impl Iterator<Item = &'static str> {
+        self.given.keys().copied()
     }
 
     /// Moves values set under deprecated names to the current ones. Setting both fails with etcd's error message.
@@ -170,6 +175,8 @@ pub(super) fn read(
     env: &[(String, String)],
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
 ) -> Result<Request, ConfigError> {
+    let env = env.iter().filter(|(name, _)| !is_for_clients(name));
+    let env = &env.cloned().collect::<Vec<_>>();
     let mut from_args = match read_args(args)? {
         Parsed::Help => return Ok(Request::Help),
         Parsed::Settings(settings) => settings,
@@ -177,8 +184,22 @@ pub(super) fn read(
     if value::parse_bool(from_args.get("version")) == Some(true) {
         return Ok(Request::Version);
     }
+    let is_dev = from_args.is_on("dev");
+    if is_dev {
+        dev::check(&from_args)?;
+    }
     let path = from_args.given.remove("config-file");
     let mut settings = match path.as_deref().or_else(|| config_file_of(env)) {
+        // A developer's environment may configure a real member, whose data and ports a test must not use.
+        _ if is_dev => {
+            for (name, value) in dev::DEFAULTS {
+                from_args
+                    .given
+                    .entry(name)
+                    .or_insert_with(|| value.to_owned());
+            }
+            from_args
+        }
         Some(path) => {
             let settings = from_file(path, !from_args.given.is_empty(), read_file)?;
             security::check_overridden(&settings, &from_args, env, path)?;
@@ -296,6 +317,28 @@ fn not_a_flag(arg: &str) -> ConfigError {
 }
 
 const PREFIXES: [&str; 2] = ["ETCD_", "BATON_"];
+
+/// Variables that configure the SDKs and their test fixtures, without the `BATON_` prefix.
+const CLIENT_VARIABLES: [&str; 13] = [
+    "AUTH_JWT_TOKEN",
+    "BATOND",
+    "CACERT",
+    "CERT",
+    "COMMAND_TIMEOUT",
+    "DIAL_TIMEOUT",
+    "ENDPOINTS",
+    "INSECURE_SKIP_TLS_VERIFY",
+    "KEY",
+    "LABEL",
+    "PASSWORD",
+    "TTL",
+    "USER",
+];
+
+fn is_for_clients(variable: &str) -> bool {
+    let name = variable.strip_prefix("BATON_");
+    name.is_some_and(|name| CLIENT_VARIABLES.contains(&name))
+}
 
 fn variable(prefix: &str, flag: &Flag) -> String {
     let name = flag.name.to_ascii_uppercase().replace(['-', '.'], "_");

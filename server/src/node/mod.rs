@@ -4,6 +4,7 @@
 //! writer, the state flusher and the application of heavy entries use other threads, and not even those in simulation.
 
 pub(crate) mod boot;
+mod dev;
 mod leadership;
 pub(crate) mod peer_handler;
 pub mod process;

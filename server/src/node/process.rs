@@ -17,6 +17,7 @@ use tower::service_fn;
 use tower::util::BoxCloneSyncService;
 
 use super::boot;
+use super::dev::{self, DevProcess};
 use crate::api::gateway::Gateway;
 use crate::api::grpc::Services;
 use crate::api::http::{Http, Paths, Probe, RPC_MOUNTS};
@@ -63,7 +64,7 @@ pub fn main(built: &str) -> ExitCode {
         Ok(Action::Version(text)) => print(&(text + built)),
         Ok(Action::Serve(mut config)) => {
             fit_to_memory(&mut config);
-            serve(&config)
+            serve(*config)
         }
         Err(ConfigError {
             message,
@@ -129,7 +130,7 @@ fn fit_to_memory(config: &mut Config) {
 }
 
 /// Runs a member until it is told to stop.
-fn serve(config: &Config) -> ExitCode {
+fn serve(config: Config) -> ExitCode {
     let logging = match logging::start(&config.log) {
         Ok(logging) => logging,
         Err(error) => return usage_error(&error.to_string()),
@@ -142,7 +143,7 @@ fn serve(config: &Config) -> ExitCode {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    log_config(config);
+    log_config(&config);
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -150,9 +151,18 @@ fn serve(config: &Config) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(&logging, &error),
     };
-    let result = runtime.block_on(run(config, &logging));
+    let dev = config.dev.map(|_| DevProcess::create(&config.data_dir));
+    let process = match dev.transpose() {
+        Ok(dev) => Process {
+            logging: logging.clone(),
+            dev,
+        },
+        Err(error) => return fail(&logging, &error),
+    };
+    let result = runtime.block_on(run(config, &process));
     // Do not wait for the remaining tasks, which can no longer finish.
     runtime.shutdown_background();
+    process.clean_up();
     match result {
         Ok(Exit::Stop) => {
             tracing::info!("stopped");
@@ -164,6 +174,28 @@ fn serve(config: &Config) -> ExitCode {
             fail(&logging, &restart())
         }
         Err(error) => fail(&logging, &*error),
+    }
+}
+
+/// The resources that must be released however the process exits.
+#[derive(Clone)]
+struct Process {
+    logging: Logging,
+    dev: Option<DevProcess>,
+}
+
+impl Process {
+    fn clean_up(&self) {
+        if let Some(dev) = &self.dev {
+            dev.remove_data();
+        }
+    }
+
+    /// Exits with a failure, without stopping the member first.
+    fn exit_now(&self) -> ! {
+        self.clean_up();
+        self.logging.flush();
+        std::process::exit(1)
     }
 }
 
@@ -233,19 +265,21 @@ fn log_config(config: &Config) {
     );
 }
 
-async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>> {
+async fn run(mut config: Config, process: &Process) -> Result<Exit, Box<dyn Error>> {
     let metrics = Metrics::install()?;
     record_features(&config.features);
     let limiter = ConnectionLimiter::prepare(config.rpc_threads)?;
     let threads = Threads::start(config.rpc_threads)?;
-    let mut stop_requested = watch_signals(&threads, logging);
+    let mut stop_requested = watch_signals(&threads, process);
     let tls = config.client_tls.as_ref().map(Tls::load).transpose()?;
-    let clients = bind_clients(config)?;
+    let clients = bind_clients(&config)?;
+    let peers = config.dev.map(|_| bind_for_dev(&mut config, &clients));
+    let (peers, config) = (peers.transpose()?, &config);
     let monitors = bind(&config.addresses.listen_metrics, config.socket_reuse_port)?;
 
     // Startup may wait for peers indefinitely, so a signal must be able to interrupt it.
     let mut member = tokio::select! {
-        started = boot::start(config, threads.runtimes().next(), fatal(logging)) => started?,
+        started = boot::start(config, peers, threads.runtimes().next(), fatal(process)) => started?,
         _ = stop_requested.wait_for(|asked| *asked) => return Ok(Exit::Stop),
     };
     let core = member.node.core().clone();
@@ -353,6 +387,9 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     let runtimes = threads.runtimes().and_core(Handle::current());
     let clients = Server::start(clients, &handlers, &limits, &runtimes)?;
     notify_supervisor("READY=1");
+    if config.dev.is_some() {
+        dev::announce(&config.addresses.advertise_clients[0]);
+    }
 
     let exit = end(&mut stop_requested, &mut removed, &mut differs).await;
     match exit {
@@ -396,21 +433,28 @@ async fn end(
 }
 
 /// Returns the handler for unrecoverable errors, which logs the error and exits.
-fn fatal(logging: &Logging) -> Arc<dyn Fn(String) + Send + Sync> {
-    let logging = logging.clone();
+fn fatal(process: &Process) -> Arc<dyn Fn(String) + Send + Sync> {
+    let process = process.clone();
     Arc::new(move |error| {
         tracing::error!(error, "exiting after an unrecoverable error");
-        logging.flush();
-        std::process::exit(1);
+        process.exit_now();
     })
 }
 
-/// Becomes true at the first SIGTERM or SIGINT; the second ends the process at once.
+/// Becomes true at the first SIGTERM or SIGINT; the second ends the process at once. With `--dev`, it also becomes true when
+/// the parent process exits.
 ///
 /// Runs outside the core thread, so that it works even if the core hangs.
-fn watch_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bool> {
+fn watch_signals(threads: &Threads, process: &Process) -> watch::Receiver<bool> {
     let (asked, stop_requested) = watch::channel(false);
-    let logging = logging.clone();
+    if let Some(dev) = process.dev.clone() {
+        let asked = asked.clone();
+        threads.runtimes().next().spawn(async move {
+            dev.until_orphaned().await;
+            asked.send_replace(true);
+        });
+    }
+    let process = process.clone();
     threads.runtimes().next().spawn(async move {
         let (mut terminate, mut interrupt) = match (
             signal(SignalKind::terminate()),
@@ -432,8 +476,7 @@ fn watch_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bool> 
                     signal = name,
                     "received a second signal; exiting immediately"
                 );
-                logging.flush();
-                std::process::exit(1);
+                process.exit_now();
             }
             tracing::info!(signal = name, "received signal; shutting down");
         }
@@ -455,6 +498,24 @@ fn bind_clients(config: &Config) -> io::Result<Vec<(Listener, Protocols)>> {
         .into_iter()
         .map(|listener| (listener, Protocols::Http(Paths::Client)));
     Ok(clients.chain(pages).collect())
+}
+
+/// Binds the peer listeners before the member starts, so that it can advertise the ports that the kernel has chosen.
+fn bind_for_dev(
+    config: &mut Config,
+    clients: &[(Listener, Protocols)],
+) -> io::Result<Vec<Listener>> {
+    let peers = bind(&config.addresses.listen_peers, false)?;
+    let clients = clients
+        .iter()
+        .filter(|(_, protocols)| !matches!(protocols, Protocols::Http(_)));
+    config.advertise_bound(
+        clients
+            .map(|(listener, _)| listener.url())
+            .collect::<io::Result<_>>()?,
+        peers.iter().map(Listener::url).collect::<io::Result<_>>()?,
+    );
+    Ok(peers)
 }
 
 fn log_listener(listener: &Listener, protocols: Protocols) -> io::Result<()> {

@@ -149,6 +149,20 @@ impl Listener {
         }
     }
 
+    /// Returns the URL of [`address`](Self::address): the plaintext one, if both kinds of connection are accepted.
+    ///
+    /// # Errors
+    /// `getsockname` fails.
+    pub fn url(&self) -> io::Result<Url> {
+        let scheme = match (&self.socket, self.is_plain) {
+            (Bound::Tcp(_), true) => "http",
+            (Bound::Tcp(_), false) => "https",
+            (Bound::Unix(..), true) => "unix",
+            (Bound::Unix(..), false) => "unixs",
+        };
+        Url::parse(&format!("{scheme}://{}", self.address()?)).map_err(io::Error::other)
+    }
+
     /// Registers the listener with the current runtime.
     pub(super) fn register(self) -> io::Result<Registered> {
         match self.socket {

@@ -158,12 +158,13 @@ impl Member {
 /// Starts the member that `config` describes, on the core runtime.
 ///
 /// Peer TLS handshakes and other work that would stall the core run on `background`. `fatal` is called on an unrecoverable
-/// error and must terminate the process.
+/// error and must terminate the process. The peer URLs are bound here, unless `peer_listeners` are given.
 ///
 /// # Errors
 /// See [`BootError`].
 pub async fn start(
     config: &Config,
+    peer_listeners: Option<Vec<Listener>>,
     background: &Handle,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 ) -> Result<Member, BootError> {
@@ -206,7 +207,10 @@ pub async fn start(
     }
     // Bind only now, so that members that bootstrap together do not wait for each other's responses above.
     let listen = &config.addresses.listen_peers;
-    let peer_listeners = bind(listen, false).map_err(BootError::Listen)?;
+    let peer_listeners = match peer_listeners {
+        Some(bound) => bound,
+        None => bind(listen, false).map_err(BootError::Listen)?,
+    };
 
     let on_fatal = Arc::clone(&fatal);
     let options = LogOptions {

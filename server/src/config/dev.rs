@@ -1,0 +1,77 @@
+//! Settings of `--dev`: a disposable single-member cluster for development and tests.
+
+use super::settings::Settings;
+use super::{Config, ConfigError, LogOutput, Url, log};
+
+/// Defaults that differ from those of an ordinary member.
+pub(super) const DEFAULTS: [(&str, &str); 3] = [
+    ("listen-client-urls", "http://127.0.0.1:0"),
+    ("listen-peer-urls", "http://127.0.0.1:0"),
+    ("log-level", "warn"),
+];
+
+/// The advertised URLs that follow the listeners' addresses, because no flag sets them.
+#[derive(Clone, Copy, Debug)]
+pub struct Dev {
+    derives_client_urls: bool,
+    derives_peer_urls: bool,
+}
+
+impl Dev {
+    pub(super) fn resolve(settings: &Settings) -> Option<Self> {
+        settings.is_on("dev").then(|| Self {
+            derives_client_urls: !settings.is_given("advertise-client-urls"),
+            derives_peer_urls: !settings.is_given("initial-advertise-peer-urls"),
+        })
+    }
+}
+
+impl Config {
+    /// With `--dev`, advertises the URLs that the client and peer listeners are bound to, unless flags set others.
+    pub fn advertise_bound(&mut self, clients: Vec<Url>, peers: Vec<Url>) {
+        let Some(dev) = self.dev else {
+            return;
+        };
+        if dev.derives_client_urls {
+            self.addresses.advertise_clients = clients;
+        }
+        if dev.derives_peer_urls {
+            self.first_start.cluster = [(self.name.clone(), peers.clone())].into();
+            self.addresses.advertise_peers = peers;
+        }
+    }
+}
+
+/// Rejects the flags that contradict `--dev`.
+pub(super) fn check(settings: &Settings) -> Result<(), ConfigError> {
+    for name in settings.given_names() {
+        let value = settings.text(name);
+        let why = match name {
+            "config-file" => "takes its settings only from the command line",
+            "data-dir" | "wal-dir" => "keeps its data in a temporary directory that it deletes",
+            "log-outputs" if log::log_outputs(value).contains(&LogOutput::Stdout) => {
+                "prints its URL on standard output"
+            }
+            "initial-cluster-state" if value == "new" => continue,
+            _ if is_about_other_members(name) => "always starts a new single-member cluster",
+            _ => continue,
+        };
+        return Err(ConfigError::fatal(format!(
+            "--{name}={value} cannot be combined with --dev, which {why}: remove one of the two flags"
+        )));
+    }
+    Ok(())
+}
+
+fn is_about_other_members(flag: &str) -> bool {
+    matches!(flag, "initial-cluster" | "initial-cluster-state")
+        || flag.starts_with("discovery")
+        || flag.starts_with("force-new-cluster")
+}
+
+/// Returns a unique path for the data directory, under the system's temporary directory.
+#[allow(clippy::disallowed_methods, reason = "the real process, not simulated")]
+pub(super) fn data_dir() -> std::path::PathBuf {
+    let name = format!("batond-dev-{:016x}", rand::random::<u64>());
+    std::env::temp_dir().join(name)
+}
