@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import os
 from collections.abc import Callable, Coroutine
@@ -11,7 +12,7 @@ from typing import Any
 from ..errors import BatonError, Busy, Conflict, Lost
 from . import wire
 from .timing import Interrupted, Signal, backoff, now, wait_any
-from .transport import ATTEMPT_TIMEOUT, KEEPALIVE, Request, Transport, log
+from .transport import ATTEMPT_TIMEOUT, KEEPALIVE, Request, Transport, log, request_id
 from .wire import Json
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
@@ -101,6 +102,8 @@ class Session:
     def __init__(self, transport: Transport, spawn: Spawn, opened: Json, sent: float, command_timeout: float) -> None:
         self.id = str(opened.get("session", 0))
         self.ended = Signal()
+        # One signal for each job poll in progress. Its waiters resume after that poll has added its claims.
+        self.polls: set[Signal] = set()
         self._transport = transport
         self._spawn = spawn
         self._command_timeout = command_timeout
@@ -111,6 +114,7 @@ class Session:
         self._last_id = 0
         self._entries: dict[int, Entry] = {}
         self._claims: dict[tuple[str, str, int], Tenure] = {}
+        self._strays: set[tuple[str, str, int]] = set()
         self._undelivered: list[Entry] = []
         self._vacated = Signal()
         spawn(self._keep_deadline())
@@ -306,4 +310,18 @@ class Session:
             for key, claim in list(self._claims.items()):
                 if claim.token <= revision and key not in listed and not claim.ended:
                     claim.lose(Lost("the job was cancelled, or another client ended its claim", "JOB_REMOVED"))
+            if strays := listed - self._claims.keys() - self._strays:
+                self._strays |= strays
+                self._spawn(self._return_strays(strays, self.polls.copy()))
         return False
+
+    async def _return_strays(self, strays: set[tuple[str, str, int]], polls: set[Signal]) -> None:
+        """Returns claims that no poll accounts for, such as those of an attempt that a frozen member served late."""
+        for poll in polls:
+            await poll.wait()
+        for queue, job_id, token in strays - self._claims.keys():
+            # The job may have been finished since. After any other failure, the next keepalive lists it again.
+            with contextlib.suppress(BatonError):
+                body = {"queue": queue, "id": job_id, "fencing_token": str(token)}
+                await self._transport.send(Request("/v1/queue/return", body, request_id()))
+        self._strays -= strays

@@ -143,10 +143,15 @@ class _Loop:
             return True
 
     def begin(self, call: _Call[T]) -> None:
-        call.task = task = asyncio.ensure_future(call.run())
-        self._calls.add(task)
-        task.add_done_callback(self._calls.discard)
-        task.add_done_callback(lambda _: call.finished._set())
+        def finish(task: asyncio.Task[None]) -> None:
+            self._calls.discard(task)
+            # Freeing a task runs a weak reference's callback, which would swallow an interrupt in the calling thread.
+            call.task = None
+            call.finished._set()
+
+        call.task = asyncio.ensure_future(call.run())
+        call.task.add_done_callback(finish)
+        self._calls.add(call.task)
 
     def stop(self) -> None:
         with self._mutex:

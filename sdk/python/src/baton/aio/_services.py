@@ -12,7 +12,7 @@ from .._core.session import Entry
 from .._core.timing import Signal, Slots, backoff, now, wait_any
 from .._core.transport import log
 from .._core.wire import Json
-from ..errors import BatonError, Closed, Lost
+from ..errors import BatonError, Closed, Denied, Invalid, Lost, QuotaExceeded
 from ..records import Instance, Status
 from ._view import View
 
@@ -72,8 +72,12 @@ class Membership:
             if loss and loss.code == "REPLACED" and not self._in_doubt:
                 self.replaced._set()
                 raise loss
-            self._in_doubt = True
-            self._adopt(await self._engine().acquire(self._request(changes), None, self._closed), changes)
+            was_in_doubt, self._in_doubt = self._in_doubt, True
+            try:
+                self._adopt(await self._engine().acquire(self._request(changes), None, self._closed), changes)
+            except (Invalid, Denied, QuotaExceeded):
+                self._in_doubt = was_in_doubt
+                raise
             self._swapped._pulse()
         finally:
             self._mutex.release()

@@ -216,6 +216,8 @@ class Worker:
         }
         until = (self._stopping, session.ended)
         request = Request("/v1/queue/next", body, request_id(), deadline=math.inf, until=until, wait=wait)
+        polled = Signal()
+        session.polls.add(polled)
         try:
             response = await engine.send(request)
         except (BatonError, Interrupted) as error:
@@ -224,6 +226,9 @@ class Worker:
             if most and request.in_doubt and not session.error():
                 await wait_any(now() + CLEANUP_TIMEOUT, engine.spawn(self._abandon(session, request)))
             raise
+        finally:
+            session.polls.remove(polled)
+            polled._set()
         self._policy = response.get("policy", {})
         for message in response.get("jobs", ()):
             claim = session.add_claim(self._queue, message["id"], int(message["fencing_token"]))

@@ -1,0 +1,264 @@
+import queue
+import sys
+import threading
+
+import pytest
+from support import PATIENCE, background, call, eventually, line, refusal
+
+import baton
+
+EMPTY = baton.QueueStats(0, 0, 0, 0, 0, 0)
+
+
+class Inbox(queue.SimpleQueue):
+    def next(self):
+        return self.get(timeout=PATIENCE)
+
+
+def drained(jobs):
+    stats = jobs.stats()
+    return stats.available + stats.claimed + stats.delayed + stats.blocked == 0
+
+
+def give_up_when_signalled(started):
+    def handler(job):
+        started.put(job)
+        job.lost.wait(PATIENCE)
+        job.check()
+
+    return handler
+
+
+def test_jobs_arrive_by_priority_with_their_payloads(client, name):
+    jobs, seen = client.queue(name), Inbox()
+    jobs.push_many(["text", b"\xff", baton.NewJob({"a": 1}, priority=0)])
+    with jobs.worker(seen.put):
+        assert (seen.next().json(), seen.next().text, seen.next().data) == ({"a": 1}, "text", b"\xff")
+    assert drained(jobs)
+
+
+def test_push_options(client, name):
+    jobs = client.queue(name)
+    first = jobs.push("a", key="k")
+    assert jobs.push("b", key="k") == baton.Pushed(first.id, existed=True)
+    jobs.push("later", delay=3600)
+    jobs.push_many([baton.NewJob("1", group="g"), baton.NewJob("2", group="g")])
+    assert jobs.stats() == baton.QueueStats(available=2, claimed=0, delayed=1, blocked=1, dead=0, idle_workers=0)
+
+
+def test_policy_is_merged_and_its_capacity_enforced(client, name):
+    jobs = client.queue(name)
+    jobs.set_policy(baton.QueuePolicy(backoff=0.25))
+    assert jobs.set_policy(baton.QueuePolicy(capacity=1)) == baton.QueuePolicy(backoff=0.25, capacity=1)
+    jobs.push("a")
+    with pytest.raises(baton.QueueFull):
+        jobs.push("b")
+
+
+def test_concurrency_is_reached_and_not_exceeded(client, name):
+    jobs, together, threads = client.queue(name), threading.Barrier(3), set()
+
+    def handler(job):
+        together.wait(PATIENCE)
+        threads.add(threading.current_thread())
+        assert jobs.stats().claimed <= 3
+
+    jobs.push_many(["x"] * 9)
+    with jobs.worker(handler, concurrency=3, attempts=1):
+        eventually(lambda: drained(jobs))
+    assert (len(threads), jobs.dead()) == (3, [])
+    assert not any(thread.is_alive() for thread in threads)
+
+
+def test_results_are_written_with_the_acknowledgement_during_a_long_poll(client, name):
+    jobs = client.queue(name)
+    with jobs.worker(lambda job: job.set_result(f"{name}/out", job.text), concurrency=2):
+        jobs.push("done")
+        assert eventually(lambda: client.kv.get(f"{name}/out")).value == b"done"
+
+
+def test_failing_job_is_retried_then_dead_lettered_and_can_be_revived(client, name):
+    jobs, errors = client.queue(name), Inbox()
+    jobs.set_policy(baton.QueuePolicy(attempts=2, backoff=0.01))
+    jobs.push("x")
+    with jobs.worker(lambda job: {}[job.attempt], on_error=errors.put):
+        [dead] = eventually(jobs.dead)
+    assert (dead.attempts, dead.last_error, type(errors.next())) == (2, "KeyError: 2", KeyError)
+    assert (jobs.revive([dead.id]), jobs.stats().available) == (1, 1)
+
+
+@pytest.mark.parametrize(("policy", "attempts"), [(None, 25), (27, 27)])
+def test_attempts_default_to_the_policy_or_25(client, name, policy, attempts):
+    def handler(job):
+        raise baton.JobFailed("again", retry_in=0)
+
+    jobs = client.queue(name)
+    jobs.set_policy(baton.QueuePolicy(attempts=policy, backoff=3600))
+    jobs.push("x")
+    with jobs.worker(handler):
+        assert eventually(jobs.dead)[0].attempts == attempts
+
+
+def test_permanent_failure_is_dead_lettered_at_once(client, name):
+    def handler(job):
+        raise baton.JobFailed("malformed", permanent=True)
+
+    jobs = client.queue(name)
+    jobs.push("x")
+    with jobs.worker(handler):
+        [dead] = eventually(jobs.dead)
+    assert (dead.attempts, dead.last_error) == (1, "malformed")
+
+
+def test_system_exit_in_a_handler_fails_only_the_job(client, name):
+    jobs = client.queue(name)
+    jobs.push_many(["a", "b"])
+    with jobs.worker(lambda job: sys.exit(1), attempts=1):
+        eventually(lambda: len(jobs.dead()) == 2)
+
+
+def test_time_limit_of_the_policy_signals_and_then_fails_the_job(client, name):
+    jobs, errors = client.queue(name), Inbox()
+    jobs.set_policy(baton.QueuePolicy(attempts=1, time_limit=1))
+    jobs.push("x")
+    with jobs.worker(lambda job: job.lost.wait(PATIENCE), on_error=errors.put):
+        assert errors.next().code == "TIME_LIMIT"
+        assert "time limit" in eventually(jobs.dead)[0].last_error
+
+
+def test_cancelled_job_is_signalled(baton_server, name):
+    started, errors = Inbox(), Inbox()
+    with baton_server.client(ttl=3) as client:
+        jobs = client.queue(name)
+        jobs.push("x")
+        with jobs.worker(give_up_when_signalled(started), on_error=errors.put):
+            assert jobs.cancel(started.next().id)
+            assert errors.next().code == "JOB_REMOVED"
+
+
+def test_refused_acknowledgement_is_reported_as_lost(client, name):
+    jobs, errors = client.queue(name), Inbox()
+    jobs.push("x")
+    with jobs.worker(lambda job: jobs.cancel(job.id), on_error=errors.put):
+        assert isinstance(errors.next(), baton.Lost)
+
+
+def test_refused_results_fail_the_job(baton_server, client, name):
+    call(baton_server, "/v1/guard/add", prefix=f"data-{name}/", lock=name)
+    jobs = client.queue(name)
+    jobs.push("x")
+    with jobs.worker(lambda job: job.set_result(f"data-{name}/a", "1"), attempts=1):
+        eventually(jobs.dead)
+
+
+def test_stop_returns_unfinished_jobs_without_counting_an_attempt(client, name):
+    jobs, started = client.queue(name), Inbox()
+    jobs.push_many(["first", "second"])
+    with jobs.worker(give_up_when_signalled(started), grace=0.1):
+        started.next()
+    assert (jobs.stats().available, started.empty()) == (2, True)
+    with jobs.worker(started.put):
+        assert started.next().attempt == 1
+
+
+def test_close_lets_a_running_handler_finish_and_use_the_client(client, other, name):
+    started = threading.Event()
+
+    def handler(job):
+        started.set()
+        eventually(client._inner._engine().stopping.is_set)
+        with client.lock(name):
+            job.check()
+
+    other.queue(name).push("x")
+    working = background(client.queue(name).work, handler)
+    assert started.wait(PATIENCE)
+    client.close()
+    assert (working.result(PATIENCE), other.queue(name).stats()) == (None, EMPTY)
+
+
+def test_handler_can_stop_its_worker_but_not_close_its_client(client, name):
+    def handler(job):
+        with pytest.raises(RuntimeError, match="cannot close"):
+            client.close()
+        worker.stop()
+
+    worker = client.queue(name).worker(handler)
+    client.queue(name).push("x")
+    worker.wait()
+    assert drained(client.queue(name))
+
+
+def test_stop_returns_the_jobs_of_an_unanswered_poll(proxy, other, name):
+    def withhold(request):
+        response = proxy.forward(request)
+        return response if request.body.get("abandon") or not request.body["most"] else None
+
+    proxy.rules["/v1/queue/next"] = withhold
+    other.queue(name).push("x")
+    with baton.Client(proxy.endpoint) as client:
+        with client.queue(name).worker(print):
+            eventually(lambda: other.queue(name).stats().claimed)
+        eventually(lambda: other.queue(name).stats().available)
+
+
+def test_claim_that_no_poll_reported_is_returned(baton_server, name):
+    with baton_server.client(ttl=3) as client, client.lock(name):
+        jobs = client.queue(name)
+        jobs.push("x")
+        session = line(baton_server, name)[0]["session"]
+        assert call(baton_server, "/v1/queue/next", queue=name, session=session, client_renews=True)["jobs"]
+        eventually(lambda: jobs.stats().available)
+
+
+def test_claim_of_a_slow_poll_is_not_taken_for_a_stray(proxy, name):
+    def respond_late(request):
+        response = proxy.forward(request)
+        if request.body["most"] and not request.body.get("abandon"):
+            proxy.rules.clear()
+            eventually(lambda: client._inner._engine()._session._strays)
+        return response
+
+    proxy.rules["/v1/queue/next"] = respond_late
+    seen, errors = [], []
+    with baton.Client(proxy.endpoint, ttl=3) as client:
+        jobs = client.queue(name)
+        jobs.push("x")
+        with jobs.worker(seen.append, on_error=errors.append):
+            eventually(lambda: drained(jobs))
+    assert (len(seen), errors) == (1, [])
+
+
+@pytest.mark.parametrize("path", ["/v1/queue/push", "/v1/queue/acknowledge"])
+def test_lost_response_has_one_effect(proxy, name, path):
+    proxy.lose_next_response(path)
+    seen, errors = [], []
+    with baton.Client(proxy.endpoint) as client:
+        jobs = client.queue(name)
+        jobs.push("x")
+        with jobs.worker(seen.append, on_error=errors.append):
+            eventually(lambda: drained(jobs))
+    assert (len(seen), errors, len(proxy.seen(path)) >= 2) == (1, [], True)
+
+
+def test_worker_survives_the_loss_of_its_session(baton_server, client, name):
+    jobs, started = client.queue(name), Inbox()
+    jobs.push("x")
+    with jobs.worker(give_up_when_signalled(started), grace=0):
+        session = call(baton_server, "/v1/queue/job", queue=name, id=started.next().id)["session"]
+        call(baton_server, "/v1/session/close", session=session)
+        assert started.next().attempt == 2
+
+
+def test_denied_worker_stops_with_the_error(proxy, name):
+    proxy.rules["/v1/queue/next"] = lambda request: refusal("PERMISSION_DENIED")
+    with baton.Client(proxy.endpoint) as client, pytest.raises(baton.Denied):
+        client.queue(name).work(print)
+
+
+def test_coroutine_function_is_not_a_threaded_handler(client, name):
+    async def handler(job):
+        pass
+
+    with pytest.raises(baton.Invalid, match=r"baton\.aio"):
+        client.queue(name).worker(handler)

@@ -1,0 +1,146 @@
+"""Forks, interrupts, process exit and resource bounds."""
+
+import gc
+import itertools
+import os
+import signal
+import subprocess
+import sys
+import textwrap
+
+import pytest
+from support import PATIENCE, await_line, line
+
+import baton
+from baton.testing import Server
+
+PRELUDE = """
+import os, signal, sys, threading, baton
+endpoint, name = sys.argv[1:]
+client = baton.Client(endpoint)
+
+def sockets():
+    found = 0
+    for descriptor in range(3, 1024):
+        try:
+            found += os.path.stat.S_ISSOCK(os.fstat(descriptor).st_mode)
+        except OSError:
+            pass
+    return found
+"""
+
+
+def start(endpoint, name, program):
+    # Python 3.12 warns about any fork of a process that has threads.
+    flags = ["-W", "error", "-W", "ignore:This process:DeprecationWarning"]
+    command = [sys.executable, *flags, "-c", PRELUDE + textwrap.dedent(program), endpoint, name]
+    return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def run(endpoint, name, program):
+    with start(endpoint, name, program) as process:
+        try:
+            return process.communicate(timeout=2 * PATIENCE)[0]
+        finally:
+            process.kill()
+
+
+def test_forked_child_neither_uses_nor_releases_the_parents_hold(baton_server, name):
+    program = """
+        lock = client.lock(name)
+        lock.acquire()
+        held, before = lock.held, sockets()
+        if os.fork() == 0:
+            assert sockets() == 2 < before  # Only the event loop's wake-up pair remains.
+            for action in (held.check, lock.release):
+                try:
+                    action()
+                except baton.Lost:
+                    print("lost")
+            print("child acquires:", lock.acquire(blocking=False), client.lock(name + "2").acquire())
+            client.close()
+            sys.exit()
+        assert os.wait()[1] == 0
+        held.put(name, "still held")
+        lock.release()
+        client.close()
+        print("parent done")
+    """
+    assert run(baton_server.endpoint, name, program) == "lost\nlost\nchild acquires: False True\nparent done\n"
+
+
+def test_unclosed_client_lets_the_process_exit_quietly(baton_server, name):
+    assert run(baton_server.endpoint, name, "print(client.lock(name).acquire())") == "True\n"
+
+
+def test_many_holds_use_one_thread_and_few_sockets_and_close_leaves_none(baton_server, name):
+    program = """
+        locks = [client.lock(f"{name}-{index}") for index in range(200)]
+        threads = [threading.Thread(target=lock.acquire) for lock in locks]
+        [thread.start() for thread in threads]
+        [thread.join() for thread in threads]
+        print(all(lock.locked() for lock in locks), threading.active_count(), sockets() <= 13)
+        client.close()
+        print(threading.active_count(), sockets())
+    """
+    assert run(baton_server.endpoint, name, program) == "True 2 True\n1 0\n"
+
+
+def test_ctrl_c_leaves_the_wait_queue_before_the_process_exits(baton_server, client, name):
+    program = """
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        client.lock(name).acquire()
+    """
+    with client.lock(name), start(baton_server.endpoint, name, program) as process:
+        await_line(baton_server, name, 2)
+        process.send_signal(signal.SIGINT)
+        assert process.communicate(timeout=PATIENCE)[0].endswith("KeyboardInterrupt\n")
+        assert len(line(baton_server, name)) == 1
+
+
+def test_interrupt_at_any_call_leaves_the_lock_free(baton_server, client, name):
+    """The interpreter delivers signals on entry to a Python function and after a call to a C function."""
+    lock = client.lock(name)
+
+    def use():
+        with lock:
+            pass
+
+    def interrupt_at(step):
+        steps = itertools.count()
+
+        def profile(frame, event, argument):
+            # No context manager that is written in Python can guard the entry to its own __exit__.
+            unguardable = event == "call" and frame.f_code is baton.Lock.__exit__.__code__
+            is_ours = frame.f_code is not interrupt_at.__code__
+            if event in ("call", "c_return") and is_ours and not unguardable and next(steps) == step:
+                raise KeyboardInterrupt
+
+        gc.disable()
+        sys.setprofile(profile)
+        try:
+            use()
+        except KeyboardInterrupt:
+            return True
+        finally:
+            sys.setprofile(None)
+            gc.enable()
+        return False
+
+    use()
+    step = 0
+    while interrupt_at(step):
+        assert (step, line(baton_server, name), lock.locked()) == (step, [], False)
+        step += 1
+    assert step > 20
+
+
+def test_missing_server_binary_says_what_to_do(monkeypatch, tmp_path):
+    monkeypatch.setenv("BATON_BATOND", os.fspath(tmp_path / "batond"))
+    with pytest.raises(baton.BatonError, match="set it to the path of batond"):
+        Server()
+
+
+def test_server_that_fails_to_start_reports_its_output():
+    with pytest.raises(baton.BatonError, match=r"(?s)did not start.*not defined: -no-such-flag"):
+        Server(["--no-such-flag"])
