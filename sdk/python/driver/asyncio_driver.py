@@ -82,7 +82,8 @@ class Driver:
         self.inboxes[command["work"]].put_nowait(command)
 
     async def op_check(self, command: Command) -> None:
-        time.sleep(command.get("stall_ms", 0) / 1000)  # noqa: ASYNC251 (the scenario blocks the loop)
+        if "stall_ms" in command:
+            time.sleep(command["stall_ms"] / 1000)  # noqa: ASYNC251 (the scenario blocks the loop)
         self.holds[command["work"]].check()
 
     async def op_put(self, command: Command) -> None:

@@ -100,7 +100,8 @@ class Driver:
         self.inboxes[command["work"]].put(command)
 
     def op_check(self, command: Command) -> None:
-        time.sleep(command.get("stall_ms", 0) / 1000)
+        if "stall_ms" in command:
+            time.sleep(command["stall_ms"] / 1000)
         self.holds[command["work"]].check()
 
     def op_put(self, command: Command) -> None:
