@@ -1,0 +1,134 @@
+package baton;
+
+import java.time.Duration;
+import java.util.Optional;
+
+/**
+ * A resource that clients hold: a lock, permits of a semaphore, or the leadership of an election. Instances are
+ * immutable and cheap, and make no call until they are acquired. Waiters are served in FIFO order.
+ *
+ * <p>A hold belongs to the thread that acquired it, unless it is {@link #detached}. A wait that can never end, such as
+ * one for a lock that the thread already holds, throws {@link DeadlockException}.
+ */
+public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
+    final Context context;
+    final Json request;
+
+    private final boolean nested;
+
+    /**
+     * Work that runs under a hold and has a result.
+     *
+     * @param <T> type of the result
+     * @param <E> checked exception of the work
+     */
+    @FunctionalInterface
+    public interface Computation<T, E extends Exception> {
+        /** Does the work. A loss interrupts the thread. */
+        T call(Hold hold) throws E, InterruptedException;
+    }
+
+    /**
+     * Work that runs under a hold.
+     *
+     * @param <E> checked exception of the work
+     */
+    @FunctionalInterface
+    public interface Action<E extends Exception> {
+        /** Does the work. A loss interrupts the thread. */
+        void run(Hold hold) throws E, InterruptedException;
+    }
+
+    Acquirable(Context context, Json request, boolean nested) {
+        this.context = context;
+        this.request = request;
+        this.nested = nested;
+    }
+
+    /** Returns a view whose holds belong to no thread, for handing them to other threads or to asynchronous code. */
+    public final Acquirable detached() {
+        return new Acquirable(context, request, false);
+    }
+
+    /** Waits for the resource without a timeout. Once the request has reached the cluster, it outlasts an outage. */
+    public final Hold acquire() throws InterruptedException {
+        return acquireUntil(Clock.NEVER);
+    }
+
+    /**
+     * Waits for the resource.
+     *
+     * @throws BusyException if the timeout passes
+     */
+    public final Hold acquire(Duration timeout) throws InterruptedException {
+        return acquireUntil(Clock.after(timeout));
+    }
+
+    /** Acquires the resource if it is free. */
+    public final Optional<Hold> tryAcquire() {
+        return Threads.uninterruptibly(() -> tryAcquire(Duration.ZERO));
+    }
+
+    /** Waits for the resource, and returns nothing if the timeout passes. */
+    public final Optional<Hold> tryAcquire(Duration timeout) throws InterruptedException {
+        try {
+            return Optional.of(acquire(timeout));
+        } catch (BusyException e) {
+            return Optional.empty();
+        }
+    }
+
+    /** Like {@link #call(Duration, Computation)}, without a timeout or a result. */
+    public final <E extends Exception> void run(Action<E> work) throws E, InterruptedException {
+        perform(acquire(), withoutResult(work));
+    }
+
+    /** Like {@link #call(Duration, Computation)}, without a result. */
+    public final <E extends Exception> void run(Duration timeout, Action<E> work) throws E, InterruptedException {
+        perform(acquire(timeout), withoutResult(work));
+    }
+
+    /** Like {@link #call(Duration, Computation)}, without a timeout. */
+    public final <T, E extends Exception> T call(Computation<T, E> work) throws E, InterruptedException {
+        return perform(acquire(), work);
+    }
+
+    /**
+     * Acquires the resource, runs {@code work} in the calling thread, and releases the resource after the work has
+     * returned. A loss interrupts the work.
+     *
+     * @throws BusyException if the timeout passes before the work starts
+     * @throws LostException if the hold was lost, unless the work threw an exception other than InterruptedException
+     */
+    public final <T, E extends Exception> T call(Duration timeout, Computation<T, E> work)
+            throws E, InterruptedException {
+        return perform(acquire(timeout), work);
+    }
+
+    private Hold acquireUntil(long deadline) throws InterruptedException {
+        return new Acquisition(context, request, nested, deadline).run();
+    }
+
+    static <E extends Exception> Computation<Void, E> withoutResult(Action<E> work) {
+        return hold -> {
+            work.run(hold);
+            return null;
+        };
+    }
+
+    static <T, E extends Exception> T perform(Hold hold, Computation<T, E> work) throws E, InterruptedException {
+        try (hold) {
+            hold.beginWork();
+            try {
+                return work.call(hold);
+            } catch (InterruptedException e) {
+                if (hold.knownLoss() != null) {
+                    throw hold.knownLoss().about(hold);
+                }
+                throw e;
+            } finally {
+                hold.endWork();
+            }
+        }
+    }
+}

@@ -1,0 +1,48 @@
+package baton;
+
+import java.nio.ByteBuffer;
+import java.nio.CharBuffer;
+import java.nio.charset.CharacterCodingException;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.concurrent.TimeUnit;
+
+/** Validation and conversion of arguments. The server validates names. */
+final class Arguments {
+    private Arguments() {}
+
+    static int positive(String name, int value) {
+        if (value < 1) {
+            throw new InvalidException("invalid " + name + " " + value + ": must be at least 1");
+        }
+        return value;
+    }
+
+    /** Returns a duration in milliseconds, rounded up. */
+    static long millis(String name, Duration value) {
+        if (value.isNegative()) {
+            throw new InvalidException("invalid " + name + " " + value + ": must not be negative");
+        }
+        long nanos = TimeUnit.NANOSECONDS.convert(value);
+        return nanos / 1_000_000 + (nanos % 1_000_000 == 0 ? 0 : 1);
+    }
+
+    /** Like {@link #millis}, for a field of the protocol that has 32 bits and in which 0 selects a default. */
+    static long positiveMillis(String name, Duration value) {
+        if (value.isNegative() || value.isZero() || value.compareTo(Duration.ofDays(49)) > 0) {
+            throw new InvalidException("invalid " + name + " " + value + ": must be positive and at most 49 days");
+        }
+        return millis(name, value);
+    }
+
+    /** Encodes text. String.getBytes would replace an unpaired surrogate with "?", and so merge distinct names. */
+    static byte[] utf8(String text) {
+        try {
+            ByteBuffer encoded = StandardCharsets.UTF_8.newEncoder().encode(CharBuffer.wrap(text));
+            return Arrays.copyOf(encoded.array(), encoded.limit());
+        } catch (CharacterCodingException e) {
+            throw new InvalidException("invalid text: a name, key or value must not contain an unpaired surrogate");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+package baton;
+
+import java.util.UUID;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
+
+/** One request with all of its attempts. Only {@link #cancel} and {@link #breakOff} may be called by other threads. */
+final class Call {
+    /** Decides which connections a call may use. */
+    enum Lane {
+        /** A short call, which waits for one of the pool's slots. */
+        POOLED,
+        /** A renewal or a login, which never waits for other calls. */
+        URGENT,
+        /** A stream or a long poll, which takes no slot and is reopened when the client fails over. */
+        LONG
+    }
+
+    final String path;
+    final byte[] body;
+
+    Lane lane = Lane.POOLED;
+    /** When to stop retrying. */
+    long deadline;
+    /** Set for a write. */
+    String requestId;
+
+    long fencingToken;
+    /** Timeout of the first attempts in nanoseconds, or 0 for the default. */
+    long attemptTimeout;
+    /** How long the server may wait before it responds, in nanoseconds. */
+    long serverWait;
+
+    /** Set for a stream. Receives each message, and returns whether to read more. */
+    Predicate<Json> onMessage;
+    /** Longest silence of a healthy stream, in nanoseconds. */
+    long maxSilence;
+    /** Replaces {@link #deadline} once a stream has delivered a message. */
+    long streamDeadline = Clock.NEVER;
+
+    /** When the last attempt was sent. */
+    long sentAt;
+    /** Whether an attempt may have taken effect although it did not succeed. */
+    boolean uncertain;
+    /** Number of messages that a stream has delivered. */
+    long messages;
+
+    private final CountDownLatch cancelled = new CountDownLatch(1);
+    private Connection connection;
+    private boolean brokenOff;
+
+    Call(String path, Json body, long deadline) {
+        this.path = path;
+        this.body = Arguments.utf8(body.toString());
+        this.deadline = deadline;
+    }
+
+    /** Marks the call as a write, which the server deduplicates. */
+    Call write() {
+        requestId = UUID.randomUUID().toString();
+        return this;
+    }
+
+    Call longPoll(long waitNanos) {
+        lane = Lane.LONG;
+        serverWait = waitNanos;
+        return this;
+    }
+
+    Call stream(long keepaliveNanos, Predicate<Json> handler) {
+        lane = Lane.LONG;
+        maxSilence = keepaliveNanos * 2 + Clock.millis(500);
+        onMessage = handler;
+        return this;
+    }
+
+    Call stream(Predicate<Json> handler) {
+        return stream(Clock.millis(10_000), handler);
+    }
+
+    /** Ends the call as if its deadline had passed. */
+    synchronized void cancel() {
+        cancelled.countDown();
+        if (connection != null) {
+            connection.close();
+        }
+    }
+
+    boolean isCancelled() {
+        return cancelled.getCount() == 0;
+    }
+
+    /** Ends the current attempt of a stream or a long poll, if it uses {@code endpoint}. */
+    synchronized void breakOff(Endpoint endpoint) {
+        if (lane == Lane.LONG && connection != null && connection.endpoint.equals(endpoint)) {
+            brokenOff = true;
+            connection.close();
+        }
+    }
+
+    /** Returns whether this process, and not the endpoint, has ended the last attempt. */
+    synchronized boolean wasAborted() {
+        return brokenOff || isCancelled() || Thread.currentThread().isInterrupted();
+    }
+
+    /** Sets the connection of the current attempt, or null between attempts. */
+    synchronized void attach(Connection current) {
+        connection = current;
+        if (isCancelled()) {
+            cancel();
+        }
+    }
+
+    synchronized void beginAttempt() {
+        brokenOff = false;
+    }
+
+    /** Sleeps, but not beyond the deadline or a cancellation. */
+    void pause(long nanos) throws InterruptedException {
+        cancelled.await(Math.min(nanos, Clock.until(deadline)), TimeUnit.NANOSECONDS);
+    }
+}

@@ -1,0 +1,90 @@
+package baton;
+
+import java.lang.System.Logger.Level;
+import java.util.concurrent.ExecutionException;
+
+/** A running campaign that survives outages and losses. See {@link Election#run}. */
+public final class Candidate implements AutoCloseable {
+    private static final LostException STOPPING =
+            new LostException(LostException.Code.RELEASED, "the candidate is stopping");
+
+    private final Task task;
+    private volatile Hold term;
+
+    Candidate(Acquirable candidacy, Acquirable.Action<Exception> lead) {
+        task = new Task(candidacy.context, "candidate");
+        task.start(() -> campaign(candidacy, lead), new Context.Stoppable(this::stop, task::join));
+    }
+
+    private void campaign(Acquirable candidacy, Acquirable.Action<Exception> lead) throws Exception {
+        while (!task.isStopping()) {
+            try {
+                term = candidacy.acquire();
+            } catch (InterruptedException e) {
+                continue;
+            } catch (BatonException e) {
+                if (e.isPermanent() && !task.isStopping()) {
+                    throw e;
+                }
+                Threads.LOG.log(Level.WARNING, "cannot campaign, retrying: " + e.getMessage());
+                task.pause();
+                continue;
+            }
+            if (task.isStopping()) {
+                term.release(Transport.SHORT);
+            } else if (!serve(term, lead)) {
+                return;
+            }
+        }
+    }
+
+    /** Runs one term, and returns whether it ended by a loss or by {@link #close}. */
+    private boolean serve(Hold leadership, Acquirable.Action<Exception> lead) throws Exception {
+        try {
+            Acquirable.perform(leadership, Acquirable.withoutResult(lead));
+            return leadership.knownLoss() != null;
+        } catch (Exception e) {
+            if (task.isStopping()) {
+                return true;
+            } else if (leadership.knownLoss() == null) {
+                throw e;
+            }
+            Threads.LOG.log(Level.WARNING, "campaigning again: " + e);
+            return true;
+        }
+    }
+
+    /** Reads the clock, and returns whether this candidate leads. */
+    public boolean isLeader() {
+        Hold current = term;
+        return current != null && current.isHeld();
+    }
+
+    /**
+     * Waits until the candidate has stopped.
+     *
+     * @throws ExecutionException if the work threw an exception without a loss, or the cluster refused the campaign
+     */
+    public void await() throws InterruptedException, ExecutionException {
+        task.await();
+    }
+
+    private void stop() {
+        if (!task.stop()) {
+            return;
+        }
+        Hold current = term;
+        if (current != null && current.isHeld()) {
+            current.lose(STOPPING);
+        } else {
+            task.interrupt();
+        }
+    }
+
+    /** Signals a loss to the work, waits for it to return, and resigns. */
+    @Override
+    public void close() {
+        stop();
+        task.join();
+    }
+}

@@ -1,0 +1,231 @@
+package baton;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.function.Consumer;
+import javax.net.ssl.SSLContext;
+
+/**
+ * A client of a Baton cluster. Create one for each process and share it between threads.
+ *
+ * <p>All holds belong to one session, which the client opens on first use and renews in the background. The methods
+ * that take a name return cheap handles and make no call.
+ */
+public final class Client implements AutoCloseable {
+    private final Context context;
+    private final ThreadLocal<Map<String, ReentrantView.Entry>> ownedLocks = ThreadLocal.withInitial(HashMap::new);
+
+    /**
+     * What the cluster supports.
+     *
+     * @param version Baton version of the member that responded
+     * @param features names of the features that are usable now
+     * @param minTtl shortest TTL of a session
+     * @param maxRequestBytes maximum size of a request
+     */
+    public record Capabilities(String version, List<String> features, Duration minTtl, long maxRequestBytes) {}
+
+    private Client(Settings settings) {
+        context = new Context(settings);
+    }
+
+    /** Returns a client for these endpoints, or for those of the environment if there are none. Does no IO. */
+    public static Client create(String... endpoints) {
+        return (endpoints.length == 0 ? builder() : builder().endpoints(endpoints)).build();
+    }
+
+    /** Returns a builder for a client with further settings. */
+    public static Builder builder() {
+        return new Builder();
+    }
+
+    /** Returns a lock. With further names, each hold covers all of these locks or none. */
+    public DistributedLock lock(String name, String... also) {
+        return new DistributedLock(context, named("lock", name).with("also", List.of(also)), ownedLocks);
+    }
+
+    /** Returns a semaphore. {@code limit} applies only if the semaphore has no limit yet. */
+    public DistributedSemaphore semaphore(String name, int limit) {
+        return new DistributedSemaphore(
+                context, named("semaphore", name).with("limit", Arguments.positive("limit", limit)));
+    }
+
+    /** Returns a leader election. */
+    public Election election(String name) {
+        return new Election(context, name);
+    }
+
+    /** Returns a job queue. */
+    public JobQueue queue(String name) {
+        return new JobQueue(context, name);
+    }
+
+    /** Returns a barrier. */
+    public Barrier barrier(String name) {
+        return new Barrier(context.transport, name);
+    }
+
+    /** Returns a latch that opens after {@code count} arrivals. */
+    public Latch latch(String name, int count) {
+        return new Latch(context.transport, name, count);
+    }
+
+    /** Returns a counter. */
+    public Counter counter(String name) {
+        return new Counter(context.transport, name);
+    }
+
+    /** Returns a rate limiter that issues {@code limit} permits in each {@code period}. */
+    public RateLimiter rateLimiter(String name, int limit, Duration period) {
+        Json request = named("limiter", name)
+                .with("limit", Arguments.positive("limit", limit))
+                .with("period_ms", Arguments.positiveMillis("period", period));
+        return new RateLimiter(context.transport, request);
+    }
+
+    /** Returns a service. */
+    public Service service(String name) {
+        return new Service(context, name);
+    }
+
+    /** Returns a group. */
+    public Group group(String name) {
+        return new Group(context, name);
+    }
+
+    /** Returns the key-value store. */
+    public Keys kv() {
+        return new Keys(context);
+    }
+
+    /** Follows the values under a prefix, such as a configuration. The keys of the map have the prefix removed. */
+    public Watch<Map<String, String>> config(String prefix, Consumer<Map<String, String>> listener) {
+        return new Watch<>(
+                context, "/v1/follow", named("prefix", prefix), snapshot -> snapshot.textMap("values"), listener);
+    }
+
+    /** Asks the cluster what it supports. */
+    public Capabilities capabilities() {
+        Json found = context.transport.read("/v1/capabilities", new Json());
+        return new Capabilities(
+                found.text("version"),
+                found.list("features", String.class),
+                Duration.ofMillis(found.number("min_ttl_ms")),
+                found.number("max_request_bytes"));
+    }
+
+    /** Returns the description of this process that operators see beside its holds. */
+    public String label() {
+        return context.settings.label();
+    }
+
+    /**
+     * Closes the workers, candidates and watches, and waits for their work. Then signals the loss of the remaining
+     * holds, releases them, and ends all threads and connections. Further calls do nothing.
+     */
+    @Override
+    public void close() {
+        context.close();
+    }
+
+    private static Json named(String field, String name) {
+        return Json.of(field, Objects.requireNonNull(name, field));
+    }
+
+    /**
+     * The settings of a client. A setting that is not given comes from the variable {@code BATON_X}, {@code BATONCTL_X}
+     * or {@code ETCDCTL_X}, in that order. Not thread-safe.
+     */
+    public static final class Builder {
+        private final Settings.Explicit given = new Settings.Explicit();
+
+        private Builder() {}
+
+        /** Sets the members, as {@code host:port} or URLs. X is ENDPOINTS, and the default is 127.0.0.1:2379. */
+        public Builder endpoints(String... endpoints) {
+            given.endpoints = List.of(endpoints);
+            return this;
+        }
+
+        /** Sets how long holds outlive a crash of this process. The variable is BATON_TTL, and the default is 10 s. */
+        public Builder ttl(Duration ttl) {
+            given.ttl = ttl;
+            return this;
+        }
+
+        /** Sets the label. The variable is BATON_LABEL, and the default has the user, host, PID and program. */
+        public Builder label(String label) {
+            given.label = label;
+            return this;
+        }
+
+        /** Sets how long a call is retried. X is COMMAND_TIMEOUT, and the default is 10 s. */
+        public Builder timeout(Duration timeout) {
+            given.timeout = timeout;
+            return this;
+        }
+
+        /** Sets the timeout of a first connection attempt. X is DIAL_TIMEOUT, and the default is 1.5 s. */
+        public Builder dialTimeout(Duration timeout) {
+            given.dialTimeout = timeout;
+            return this;
+        }
+
+        /** Sets the PEM file of the CAs that verify servers. X is CACERT, and the default is the JVM's trust store. */
+        public Builder caCert(Path file) {
+            given.caCert = file;
+            return this;
+        }
+
+        /** Sets the PEM files of a client certificate and its PKCS#8, PKCS#1 or SEC1 key. X is CERT and KEY. */
+        public Builder cert(Path certificate, Path key) {
+            given.cert = certificate;
+            given.key = key;
+            return this;
+        }
+
+        /** Disables the verification of servers, for tests only. X is INSECURE_SKIP_TLS_VERIFY. */
+        public Builder insecureSkipTlsVerify(boolean skip) {
+            given.insecureSkipTlsVerify = skip;
+            return this;
+        }
+
+        /** Uses an application's TLS context, such as one with a key store, instead of the other TLS settings. */
+        public Builder sslContext(SSLContext sslContext) {
+            given.sslContext = sslContext;
+            return this;
+        }
+
+        /** Sets the credentials. The client logs in again when its token expires. X is USER and PASSWORD. */
+        public Builder user(String name, String password) {
+            given.user = name;
+            given.password = password;
+            return this;
+        }
+
+        /** Sets a JSON Web Token to use instead of a login. X is AUTH_JWT_TOKEN. */
+        public Builder token(String token) {
+            given.token = token;
+            return this;
+        }
+
+        /** Reads the variables from this map instead of the process's environment. */
+        public Builder environment(Map<String, String> variables) {
+            given.environment = Map.copyOf(variables);
+            return this;
+        }
+
+        /**
+         * Returns the client. Does no IO.
+         *
+         * @throws InvalidException if a setting is invalid
+         */
+        public Client build() {
+            return new Client(new Settings(given));
+        }
+    }
+}

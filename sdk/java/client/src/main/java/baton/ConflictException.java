@@ -1,0 +1,14 @@
+package baton;
+
+/** The request conflicts with the stored state, such as a semaphore's limit or a latch's count. */
+public final class ConflictException extends BatonException {
+    private static final long serialVersionUID = 1L;
+
+    ConflictException(String message) {
+        super(message, "");
+    }
+
+    ConflictException(String message, String reason) {
+        super(message, reason);
+    }
+}

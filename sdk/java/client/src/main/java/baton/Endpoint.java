@@ -1,0 +1,42 @@
+package baton;
+
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The address of a member. {@code host} has no brackets. */
+record Endpoint(String host, int port, boolean tls) {
+    private static final Pattern SYNTAX =
+            Pattern.compile("(?:(https?)://)?(?:\\[([0-9a-fA-F:.]+)]|([\\w.-]+))(?::([^/]*))?/?");
+
+    static Endpoint parse(String text, boolean tlsByDefault) {
+        Matcher parts = SYNTAX.matcher(text);
+        if (!parts.matches()) {
+            throw invalid(text, "expected host:port, http://host:port or https://host:port");
+        }
+        String scheme = parts.group(1);
+        String host = parts.group(2) == null ? parts.group(3) : parts.group(2);
+        String port = parts.group(4);
+        boolean tls = scheme == null ? tlsByDefault : scheme.equals("https");
+        if (port == null && scheme != null) {
+            return new Endpoint(host, tls ? 443 : 80, tls);
+        }
+        int number = port != null && port.matches("\\d{1,5}") ? Integer.parseInt(port) : 0;
+        if (number < 1 || number > 65535) {
+            throw invalid(text, "the port must be a number from 1 to 65535");
+        }
+        return new Endpoint(host, number, tls);
+    }
+
+    private static InvalidException invalid(String text, String rule) {
+        return new InvalidException("invalid endpoint \"" + text.replaceAll("[^/]*@", "***@") + "\": " + rule);
+    }
+
+    String authority() {
+        return (host.contains(":") ? "[" + host + "]" : host) + ":" + port;
+    }
+
+    @Override
+    public String toString() {
+        return (tls ? "https://" : "http://") + authority();
+    }
+}

@@ -1,0 +1,210 @@
+package baton;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
+
+/** An acquired lock, permit or leadership. Close it to release it; a loss alone releases nothing. */
+public final class Hold extends Grant implements AutoCloseable {
+    private final Json request;
+    private final CompletableFuture<String> releaseRequested = new CompletableFuture<>();
+    private final Session.Member member = new Session.Member() {
+        @Override
+        public void lose(LostException cause) {
+            Hold.this.lose(cause);
+        }
+
+        @Override
+        public void update(Json status) {
+            merge(status, true);
+        }
+    };
+
+    private long id;
+    private long token;
+    private byte[] key;
+    private boolean granted;
+    private boolean exceedsLimit;
+    private boolean streamed;
+    private volatile boolean draining;
+    private volatile Runnable onDraining = () -> {};
+
+    Hold(Context context, Session session, Json request) {
+        super(context, session, kindOf(request) + " \"" + request.text(kindOf(request)) + "\"");
+        this.request = request;
+    }
+
+    private static String kindOf(Json request) {
+        return Stream.of("lock", "semaphore", "election", "service", "group")
+                .filter(request::has)
+                .findFirst()
+                .orElseThrow();
+    }
+
+    /** Returns a request that names the resource and the fencing token. */
+    Json identify() {
+        return Json.of(kindOf(request), request.text(kindOf(request))).with("fencing_token", token());
+    }
+
+    @Override
+    public long token() {
+        synchronized (monitor) {
+            return token;
+        }
+    }
+
+    /** Returns a future that completes with the reason if a client asks for a release. The request is advisory. */
+    public CompletableFuture<String> whenReleaseRequested() {
+        return releaseRequested;
+    }
+
+    /** Writes a key, as {@link #write} does. */
+    public long put(String key, String value) {
+        return write(new Writes().put(key, value));
+    }
+
+    /** Deletes a key, as {@link #write} does. */
+    public long delete(String key) {
+        return write(new Writes().delete(key));
+    }
+
+    /**
+     * Applies writes in one transaction that succeeds only while this hold lasts, and returns its revision.
+     *
+     * @throws LostException if the hold has ended, in which case nothing was written
+     */
+    public long write(Writes writes) {
+        check();
+        Json isHeld;
+        synchronized (monitor) {
+            isHeld = Writes.createdAt(key, token);
+        }
+        Call call =
+                context.transport.newCall("/v3/kv/txn", writes.onlyIf(isHeld)).write();
+        call.fencingToken = token();
+        Json response = context.transport.run(call);
+        if (!response.flag("succeeded")) {
+            LostException refusal = new LostException(LostException.Code.RELEASED, "a fenced write was refused");
+            lose(refusal);
+            throw refusal.about(this);
+        }
+        return response.object("header").number("revision");
+    }
+
+    /** Changes the value that other clients see for this holder, such as the address of a leader. */
+    public void proclaim(String value) {
+        check();
+        context.transport.write("/v1/proclaim", identify().with("value", value));
+    }
+
+    /** Takes the hold away on the server, as an operator would, so that it is lost. Intended for tests. */
+    public void forceRelease() {
+        context.transport.write("/v1/release", identify());
+    }
+
+    /**
+     * Releases the hold. Further calls do nothing. During an outage, the release continues in the background.
+     *
+     * @throws LostException after the release, if the hold was lost at any time
+     */
+    @Override
+    public void close() {
+        LostException cause = release(context.settings.timeout);
+        if (cause != null) {
+            throw cause.about(this);
+        }
+    }
+
+    /** Ends the hold or the wait, and returns the cause if it had been lost. */
+    LostException release(long timeout) {
+        if (!end()) {
+            return null;
+        }
+        session.removeHold(id());
+        LostException reported = session.release(id(), Clock.after(timeout));
+        if (reported != null) {
+            recordLateLoss(reported);
+        }
+        return knownLoss();
+    }
+
+    /** Drops a hold that the server has refused. */
+    void discard() {
+        end();
+        session.removeHold(id());
+    }
+
+    /** Takes the session's next ID. This precedes the request, because the stream can be faster than the response. */
+    long register() {
+        long next = session.addHold(member);
+        synchronized (monitor) {
+            id = next;
+        }
+        return next;
+    }
+
+    long id() {
+        synchronized (monitor) {
+            return id;
+        }
+    }
+
+    /** Applies a status from the stream or from the response to Acquire. The two can arrive in either order. */
+    void merge(Json status, boolean fromStream) {
+        if (status.text("state").equals("LOST")) {
+            LostException cause = LostException.from(status.object("lost"));
+            if (cause.code() == LostException.Code.SESSION_EXPIRED) {
+                session.end(cause);
+            }
+            lose(cause);
+            return;
+        }
+        synchronized (monitor) {
+            if (!granted) {
+                token = status.number("fencing_token");
+                key = status.bytes("key");
+                granted = status.text("state").equals("HELD");
+            }
+            if (fromStream || !streamed) {
+                exceedsLimit = status.flag("exceeds_limit");
+                draining = status.flag("draining");
+            }
+            streamed |= fromStream;
+            monitor.notifyAll();
+        }
+        if (status.has("release_requested")) {
+            context.threads.complete(
+                    releaseRequested, status.object("release_requested").text("reason"));
+        }
+        if (draining) {
+            onDraining.run();
+        }
+    }
+
+    /** Waits until the hold is granted or lost, and returns false if the deadline passes first. */
+    boolean awaitGrant(long deadline) throws InterruptedException {
+        synchronized (monitor) {
+            while (!granted && knownLoss() == null) {
+                if (exceedsLimit) {
+                    throw new ConflictException("cannot acquire " + this + ": the permits exceed its limit");
+                } else if (Clock.until(deadline) <= 0) {
+                    return false;
+                }
+                TimeUnit.NANOSECONDS.timedWait(monitor, Clock.until(deadline));
+            }
+            return true;
+        }
+    }
+
+    boolean isDraining() {
+        return draining;
+    }
+
+    /** Sets an action that runs at least once when the registration is draining. It must not block. */
+    void onDraining(Runnable action) {
+        onDraining = action;
+        if (draining) {
+            action.run();
+        }
+    }
+}

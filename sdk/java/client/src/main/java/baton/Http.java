@@ -1,0 +1,194 @@
+package baton;
+
+import java.io.IOException;
+import java.lang.System.Logger.Level;
+import java.net.ProtocolException;
+import java.net.SocketTimeoutException;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.Set;
+import java.util.concurrent.Future;
+import javax.net.ssl.SSLContext;
+
+/** Makes single attempts of calls, and keeps idle connections for reuse. */
+final class Http {
+    /** Maximum number of concurrent short calls, and of idle connections. */
+    static final int POOL_SIZE = 8;
+
+    private static final long ATTEMPT_TIMEOUT = Clock.millis(1500);
+
+    private final Settings settings;
+    private final Threads threads;
+    private final Deque<Connection> idle = new ArrayDeque<>();
+    private final Deque<Connection> idleUrgent = new ArrayDeque<>();
+    private boolean closed;
+
+    Http(Settings settings, Threads threads) {
+        this.settings = settings;
+        this.threads = threads;
+    }
+
+    /**
+     * Makes one attempt, and returns the response or the last message of a stream.
+     *
+     * @param patience factor for the timeouts, which grows so that a slow cluster still succeeds
+     * @throws IOException if the endpoint did not respond as Baton does
+     * @throws BatonException if the server responded with an error
+     */
+    Json attempt(Call call, Endpoint endpoint, String token, int patience) throws IOException {
+        Connection pooled = takeIdle(call, endpoint);
+        if (pooled != null) {
+            try {
+                return attempt(call, pooled, token, patience);
+            } catch (ClosedByPeer e) {
+                Threads.LOG.log(Level.DEBUG, () -> endpoint + " closed an idle connection");
+            }
+        }
+        return attempt(call, new Connection(endpoint), token, patience);
+    }
+
+    private Json attempt(Call call, Connection connection, String token, int patience) throws IOException {
+        long timeout = (call.attemptTimeout == 0 ? ATTEMPT_TIMEOUT : call.attemptTimeout) * patience;
+        boolean reused = connection.isConnected();
+        boolean wasUncertain = call.uncertain;
+        Future<?> watchdog = null;
+        int status = 0;
+        call.attach(connection);
+        try {
+            if (!reused) {
+                connect(call, connection, call.attemptTimeout == 0 ? settings.dialTimeout * patience : timeout);
+            }
+            watchdog = watch(call, connection, timeout + call.serverWait);
+            call.sentAt = call.lane == Call.Lane.URGENT ? Clock.nowWithSuspend() : Clock.now();
+            call.uncertain = true;
+            String query = call.path.startsWith("/v1/") ? "?fieldValidation=Strict" : "";
+            status = connection.post(call.path + query, headers(call, token), call.body);
+            if (status != 200) {
+                BatonException refusal = refusal(call, status, connection.readBody());
+                call.uncertain = wasUncertain || mayHaveTakenEffect(refusal);
+                throw refusal;
+            } else if (call.onMessage == null) {
+                return JsonParser.parse(connection.readBody());
+            }
+            while (true) {
+                Json message = message(JsonParser.parse(connection.readLine()));
+                watchdog.cancel(false);
+                call.deadline = call.streamDeadline;
+                call.messages++;
+                if (!call.onMessage.test(message)) {
+                    return message;
+                }
+                watchdog = watch(call, connection, call.maxSilence);
+            }
+        } catch (IOException e) {
+            if (connection.hasTimedOut()) {
+                throw new SocketTimeoutException(connection.isConnected() ? "no response" : "connect timed out");
+            }
+            throw reused && status == 0 && !call.wasAborted() ? new ClosedByPeer() : e;
+        } finally {
+            call.attach(null);
+            // A watchdog that could not be cancelled is about to close the connection.
+            recycle(call, connection, watchdog != null && watchdog.cancel(false));
+        }
+    }
+
+    private void connect(Call call, Connection connection, long timeout) throws IOException {
+        SSLContext tls = connection.endpoint.tls() ? settings.tls.context() : null;
+        Future<?> watchdog = watch(call, connection, timeout);
+        try {
+            connection.connect(tls);
+        } finally {
+            watchdog.cancel(false);
+        }
+    }
+
+    private Future<?> watch(Call call, Connection connection, long timeout) {
+        return threads.schedule(Math.min(timeout, Clock.until(call.deadline)), connection::timeOut);
+    }
+
+    private static String headers(Call call, String token) {
+        return (token.isEmpty() ? "" : "Authorization: " + token + "\r\n")
+                + (call.requestId == null ? "" : "Grpc-Metadata-Baton-Request-Id: " + call.requestId + "\r\n")
+                + (call.fencingToken == 0 ? "" : "Grpc-Metadata-Baton-Fencing-Token: " + call.fencingToken + "\r\n")
+                + (call.onMessage == null ? "" : "Grpc-Metadata-Hasleader: true\r\n");
+    }
+
+    private static Json message(Json line) throws ProtocolException {
+        if (line.raw("result") instanceof Json result) {
+            return result;
+        } else if (line.raw("error") instanceof Json error && error.raw("reason") instanceof String reason) {
+            throw BatonException.of(error.text("message"), reason);
+        }
+        throw new ProtocolException("the stream has a line without a result");
+    }
+
+    private static BatonException refusal(Call call, int status, String body) throws ProtocolException {
+        Json error;
+        try {
+            error = JsonParser.parse(body);
+        } catch (ProtocolException e) {
+            error = new Json();
+        }
+        if (error.raw("error") instanceof Json streamError) {
+            error = streamError;
+        }
+        if (error.raw("reason") instanceof String reason) {
+            return BatonException.of(error.text("message"), reason);
+        } else if (status == 404 && call.path.startsWith("/v1/")) {
+            return BatonException.of("the server does not support " + call.path + "; upgrade batond", "UNSUPPORTED");
+        } else if (error.raw("code") instanceof Number code && error.raw("message") instanceof String message) {
+            return BatonException.of(message, reasonOfOlderServer(code.intValue()));
+        }
+        throw new ProtocolException("HTTP status " + status + " without a Baton error");
+    }
+
+    /** Maps a gRPC status code, for members that do not send reasons yet during a rolling upgrade. */
+    private static String reasonOfOlderServer(int code) {
+        return switch (code) {
+            case 3 -> "INVALID_ARGUMENT";
+            case 4, 14 -> "OUTCOME_UNKNOWN";
+            case 7 -> "PERMISSION_DENIED";
+            case 12 -> "UNSUPPORTED";
+            case 16 -> "UNAUTHENTICATED";
+            default -> "INTERNAL";
+        };
+    }
+
+    private static boolean mayHaveTakenEffect(BatonException refusal) {
+        return refusal.getClass() == BatonException.class
+                && !Set.of("UNAVAILABLE", "OVERLOADED").contains(refusal.reason());
+    }
+
+    private synchronized Connection takeIdle(Call call, Endpoint endpoint) {
+        while (true) {
+            Connection connection = idleOf(call).pollFirst();
+            if (connection == null || connection.endpoint.equals(endpoint) && !connection.isStale()) {
+                return connection;
+            }
+            connection.close();
+        }
+    }
+
+    private synchronized void recycle(Call call, Connection connection, boolean intact) {
+        if (intact && !closed && connection.isReusable() && idleOf(call).size() < POOL_SIZE) {
+            idleOf(call).addFirst(connection);
+        } else {
+            connection.close();
+        }
+    }
+
+    private Deque<Connection> idleOf(Call call) {
+        return call.lane == Call.Lane.URGENT ? idleUrgent : idle;
+    }
+
+    synchronized void close() {
+        closed = true;
+        idle.forEach(Connection::close);
+        idleUrgent.forEach(Connection::close);
+    }
+
+    /** The peer closed an idle connection just as a request was sent, which says nothing about its health. */
+    private static final class ClosedByPeer extends IOException {
+        private static final long serialVersionUID = 1L;
+    }
+}

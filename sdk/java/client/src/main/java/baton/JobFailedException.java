@@ -1,0 +1,26 @@
+package baton;
+
+import java.time.Duration;
+
+/** Fails a job in a chosen way, when a handler throws it. Any other exception retries after the queue's backoff. */
+public final class JobFailedException extends RuntimeException {
+    private static final long serialVersionUID = 1L;
+
+    /** Delay before the retry, or null if there is no retry. */
+    final Long retryMillis;
+
+    private JobFailedException(String reason, Long retryMillis) {
+        super(reason);
+        this.retryMillis = retryMillis;
+    }
+
+    /** Returns a failure that moves the job to the dead-letter queue at once. */
+    public static JobFailedException permanent(String reason) {
+        return new JobFailedException(reason, null);
+    }
+
+    /** Returns a failure that counts as an attempt, and retries the job after {@code delay}. */
+    public static JobFailedException retryAfter(Duration delay, String reason) {
+        return new JobFailedException(reason, Arguments.millis("delay", delay));
+    }
+}

@@ -1,0 +1,151 @@
+package baton;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Instant;
+import java.util.List;
+import java.util.stream.Stream;
+
+/** A job queue with at-least-once delivery. A queue needs no prior creation. */
+public final class JobQueue {
+    private final Context context;
+    private final String name;
+
+    /**
+     * The result of a push.
+     *
+     * @param id ID of the job
+     * @param existed whether nothing was pushed, because the queue has a job with the same key
+     */
+    public record Pushed(String id, boolean existed) {}
+
+    /**
+     * The number of jobs in each state.
+     *
+     * @param available jobs that a worker can claim
+     * @param claimed jobs that are running
+     * @param delayed jobs that are delayed or in retry backoff
+     * @param blocked jobs behind an earlier job of their group
+     * @param dead jobs in the dead-letter queue
+     * @param idleWorkers workers that are waiting for a job
+     */
+    public record Stats(long available, long claimed, long delayed, long blocked, long dead, long idleWorkers) {}
+
+    /**
+     * A job in the dead-letter queue.
+     *
+     * @param id ID of the job
+     * @param bytes the payload
+     * @param attempts number of attempts that were made
+     * @param lastError reason for the last failure
+     * @param since when the job was dead-lettered
+     */
+    public record DeadJob(String id, byte[] bytes, int attempts, String lastError, Instant since) {
+        /** Returns the payload, decoded as UTF-8. */
+        public String text() {
+            return new String(bytes, StandardCharsets.UTF_8);
+        }
+    }
+
+    JobQueue(Context context, String name) {
+        this.context = context;
+        this.name = name;
+    }
+
+    /** Pushes a job with a text payload. */
+    public Pushed push(String payload) {
+        return push(NewJob.of(payload));
+    }
+
+    /** Pushes a job. */
+    public Pushed push(NewJob job) {
+        return pushed(
+                context.transport.write("/v1/queue/push", job.fields.copy().with("queue", name)));
+    }
+
+    /** Pushes jobs in order, and none if one of them is invalid. */
+    public List<Pushed> pushMany(List<NewJob> jobs) {
+        Json request =
+                request().with("jobs", jobs.stream().map(job -> job.fields).toList());
+        return context.transport.write("/v1/queue/push-all", request).list("jobs", Json.class).stream()
+                .map(JobQueue::pushed)
+                .toList();
+    }
+
+    /** Starts a worker that runs up to {@code concurrency} jobs at a time. */
+    public Worker work(int concurrency, Worker.Handler handler) {
+        return worker().concurrency(concurrency).start(handler);
+    }
+
+    /** Returns a builder for a worker with further options. */
+    public Worker.Builder worker() {
+        return new Worker.Builder(context, name);
+    }
+
+    /** Counts the queue's jobs. */
+    public Stats stats() {
+        Json stats = context.transport.read("/v1/queue/stats", request());
+        return new Stats(
+                stats.number("free"),
+                stats.number("taken"),
+                stats.number("delayed"),
+                stats.number("behind"),
+                stats.number("dead"),
+                stats.number("waiting"));
+    }
+
+    /** Changes the given settings for all clients, and keeps the others. */
+    public void setPolicy(QueuePolicy policy) {
+        context.transport.write("/v1/queue/policy", request().with("policy", policy.fields));
+    }
+
+    /** Deletes jobs in any state, and returns how many there were. The worker of a running job loses it. */
+    public int cancel(List<String> ids) {
+        return (int) context.transport
+                .write("/v1/queue/cancel", request().with("ids", ids))
+                .number("cancelled");
+    }
+
+    /** Returns the dead-letter queue, ordered by ID. The stream fetches pages as it is consumed. */
+    public Stream<DeadJob> dead() {
+        return Stream.iterate(
+                        deadAfter(""),
+                        page -> !page.isEmpty(),
+                        page -> deadAfter(page.get(page.size() - 1).id()))
+                .flatMap(List::stream);
+    }
+
+    /** Requeues dead-lettered jobs with their attempts reset, and returns how many there were. */
+    public int revive(List<String> ids) {
+        return ids.isEmpty() ? 0 : revive(request().with("ids", ids));
+    }
+
+    /** Like {@link #revive(List)}, for the whole dead-letter queue. */
+    public int reviveAll() {
+        return revive(request().with("all", true));
+    }
+
+    private int revive(Json request) {
+        return (int) context.transport.write("/v1/queue/revive", request).number("revived");
+    }
+
+    private List<DeadJob> deadAfter(String id) {
+        return context.transport.read("/v1/queue/dead", request().with("after", id)).list("jobs", Json.class).stream()
+                .map(JobQueue::deadJob)
+                .toList();
+    }
+
+    private static DeadJob deadJob(Json dead) {
+        Json job = dead.object("job");
+        Instant since = Instant.ofEpochMilli(dead.number("since_ms"));
+        return new DeadJob(
+                job.text("id"), Job.payload(job), (int) job.number("attempt"), job.text("last_error"), since);
+    }
+
+    private static Pushed pushed(Json response) {
+        return new Pushed(response.text("id"), response.flag("existed"));
+    }
+
+    private Json request() {
+        return Json.of("queue", name);
+    }
+}

@@ -1,0 +1,153 @@
+package baton;
+
+import java.util.Base64;
+import java.util.Collections;
+import java.util.HexFormat;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+
+/** A JSON object in protobuf's mapping: absent fields have their default, and 64-bit integers may be strings. */
+final class Json {
+    private final Map<String, Object> fields = new LinkedHashMap<>();
+
+    static Json of(String name, Object value) {
+        return new Json().with(name, value);
+    }
+
+    /** Sets a field, unless {@code value} is null. */
+    Json with(String name, Object value) {
+        if (value != null) {
+            fields.put(name, value);
+        }
+        return this;
+    }
+
+    Json copy() {
+        Json copy = new Json();
+        copy.fields.putAll(fields);
+        return copy;
+    }
+
+    boolean has(String name) {
+        return fields.containsKey(name);
+    }
+
+    Object raw(String name) {
+        return fields.get(name);
+    }
+
+    String text(String name) {
+        return cast(name, fields.getOrDefault(name, ""), String.class);
+    }
+
+    boolean flag(String name) {
+        return cast(name, fields.getOrDefault(name, false), Boolean.class);
+    }
+
+    long number(String name) {
+        Object value = fields.getOrDefault(name, 0);
+        try {
+            return Long.parseLong(value.toString());
+        } catch (NumberFormatException e) {
+            throw malformed(name, "an integer");
+        }
+    }
+
+    byte[] bytes(String name) {
+        try {
+            return Base64.getDecoder().decode(text(name));
+        } catch (IllegalArgumentException e) {
+            throw malformed(name, "Base64");
+        }
+    }
+
+    /** Returns an enum field, or {@code fallback} if the field is absent or its value is unknown. */
+    <E extends Enum<E>> E choice(String name, E fallback) {
+        for (E constant : fallback.getDeclaringClass().getEnumConstants()) {
+            if (constant.name().equals(fields.get(name))) {
+                return constant;
+            }
+        }
+        return fallback;
+    }
+
+    Json object(String name) {
+        return cast(name, fields.getOrDefault(name, new Json()), Json.class);
+    }
+
+    <T> List<T> list(String name, Class<T> type) {
+        List<?> items = cast(name, fields.getOrDefault(name, List.of()), List.class);
+        return items.stream().map(item -> cast(name, item, type)).toList();
+    }
+
+    Map<String, String> textMap(String name) {
+        Json object = object(name);
+        Map<String, String> map = new TreeMap<>();
+        object.fields.keySet().forEach(key -> map.put(key, object.text(key)));
+        return Collections.unmodifiableMap(map);
+    }
+
+    private static <T> T cast(String name, Object value, Class<T> type) {
+        if (!type.isInstance(value)) {
+            throw malformed(name, "of type " + type.getSimpleName());
+        }
+        return type.cast(value);
+    }
+
+    private static BatonException malformed(String name, String expected) {
+        return new BatonException("malformed response: field \"" + name + "\" must be " + expected, "");
+    }
+
+    @Override
+    public String toString() {
+        StringBuilder out = new StringBuilder();
+        write(out, fields);
+        return out.toString();
+    }
+
+    private static void write(StringBuilder out, Object value) {
+        if (value instanceof Json json) {
+            write(out, json.fields);
+        } else if (value instanceof Map<?, ?> map) {
+            out.append('{');
+            String separator = "";
+            for (Map.Entry<?, ?> field : map.entrySet()) {
+                write(out.append(separator), field.getKey());
+                write(out.append(':'), field.getValue());
+                separator = ",";
+            }
+            out.append('}');
+        } else if (value instanceof List<?> list) {
+            out.append('[');
+            String separator = "";
+            for (Object item : list) {
+                write(out.append(separator), item);
+                separator = ",";
+            }
+            out.append(']');
+        } else if (value instanceof byte[] bytes) {
+            out.append('"').append(Base64.getEncoder().encodeToString(bytes)).append('"');
+        } else if (value instanceof String || value instanceof Long) {
+            quote(out, value.toString());
+        } else {
+            out.append(value);
+        }
+    }
+
+    private static void quote(StringBuilder out, String text) {
+        out.append('"');
+        for (int i = 0; i < text.length(); i++) {
+            char c = text.charAt(i);
+            if (c == '"' || c == '\\') {
+                out.append('\\').append(c);
+            } else if (c < ' ') {
+                out.append("\\u").append(HexFormat.of().toHexDigits(c));
+            } else {
+                out.append(c);
+            }
+        }
+        out.append('"');
+    }
+}

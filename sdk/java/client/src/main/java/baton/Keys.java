@@ -1,0 +1,87 @@
+package baton;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Optional;
+
+/** The key-value store. Reads are linearizable, and each write takes effect once however often it is retried. */
+public final class Keys {
+    private static final int PAGE_SIZE = 500;
+
+    private final Context context;
+
+    Keys(Context context) {
+        this.context = context;
+    }
+
+    /** Returns a key, if it exists. */
+    public Optional<KeyValue> get(String key) {
+        return context.transport.read("/v3/kv/range", Writes.key(key)).list("kvs", Json.class).stream()
+                .findFirst()
+                .map(KeyValue::new);
+    }
+
+    /** Writes UTF-8 text, and returns the revision. */
+    public long put(String key, String value) {
+        return put(key, Arguments.utf8(value));
+    }
+
+    /** Writes a value, and returns the revision. */
+    public long put(String key, byte[] value) {
+        Json response = context.transport.write("/v3/kv/put", Writes.key(key).with("value", value));
+        return response.object("header").number("revision");
+    }
+
+    /** Deletes a key, and returns whether it existed. */
+    public boolean delete(String key) {
+        return context.transport.write("/v3/kv/deleterange", Writes.key(key)).number("deleted") > 0;
+    }
+
+    /** Returns all keys with a prefix, in key order and at one revision. */
+    public List<KeyValue> list(String prefix) {
+        byte[] start = Arguments.utf8(prefix);
+        byte[] end = start.clone();
+        if (start.length == 0) {
+            start = new byte[1];
+            end = start;
+        } else {
+            // UTF-8 has no byte 0xff, so this cannot overflow.
+            end[end.length - 1]++;
+        }
+        Json request = Json.of("key", start).with("range_end", end).with("limit", PAGE_SIZE);
+        List<KeyValue> found = new ArrayList<>();
+        while (true) {
+            Json page = context.transport.read("/v3/kv/range", request);
+            List<Json> entries = page.list("kvs", Json.class);
+            entries.forEach(entry -> found.add(new KeyValue(entry)));
+            if (!page.flag("more") || entries.isEmpty()) {
+                return found;
+            } else if (!request.has("revision")) {
+                request.with("revision", page.object("header").number("revision"));
+            }
+            byte[] last = entries.get(entries.size() - 1).bytes("key");
+            request.with("key", Arrays.copyOf(last, last.length + 1));
+        }
+    }
+
+    /** Writes a key if its value is {@code expected}, or for null if it does not exist. Returns whether it did. */
+    public boolean compareAndSwap(String key, String expected, String value) {
+        Json condition = expected == null
+                ? Writes.createdAt(Arguments.utf8(key), 0)
+                : Writes.key(key).with("target", "VALUE").with("value", Arguments.utf8(expected));
+        return context.transport
+                .write("/v3/kv/txn", new Writes().put(key, value).onlyIf(condition))
+                .flag("succeeded");
+    }
+
+    /**
+     * Creates a key that expires after {@code ttl}, whether or not this process lives. Returns nothing if the key
+     * exists. The server raises a TTL to its minimum, by default 300 ms, and a leader failover can extend it.
+     */
+    public Optional<ExpiringKey> putIfAbsent(String key, String value, Duration ttl) {
+        // The read spares the usual loser of a race three writes.
+        return get(key).isPresent() ? Optional.empty() : ExpiringKey.create(context, key, value, ttl);
+    }
+}

@@ -1,0 +1,78 @@
+package baton;
+
+import java.io.IOException;
+import java.net.ProtocolException;
+import java.net.SocketTimeoutException;
+import java.util.Objects;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.ReentrantLock;
+
+/** The client's auth token. Concurrent calls share one login. */
+final class Login {
+    private final Settings settings;
+    private final ReentrantLock loggingIn = new ReentrantLock();
+    /** Null if a login is due, and empty if no token is needed. */
+    private final AtomicReference<String> token;
+
+    /** Makes one attempt of a call. */
+    interface Sender {
+        Json send(Call call) throws IOException;
+    }
+
+    Login(Settings settings) {
+        this.settings = settings;
+        token = new AtomicReference<>(settings.user == null ? Objects.requireNonNullElse(settings.token, "") : null);
+    }
+
+    /** Returns whether a token can be sent as the value of a header. */
+    static boolean isValidToken(String token) {
+        return token.chars().allMatch(c -> c >= ' ' && c <= '~');
+    }
+
+    /** Returns the token, after logging in if necessary. */
+    String token(long deadline, Sender sender) throws IOException, InterruptedException {
+        String current = token.get();
+        if (current != null) {
+            return current;
+        } else if (!loggingIn.tryLock(Clock.until(deadline), TimeUnit.NANOSECONDS)) {
+            throw new SocketTimeoutException("no response to the login");
+        }
+        try {
+            current = token.get();
+            if (current == null) {
+                current = logIn(deadline, sender);
+                token.set(current);
+            }
+            return current;
+        } finally {
+            loggingIn.unlock();
+        }
+    }
+
+    private String logIn(long deadline, Sender sender) throws IOException {
+        Json credentials = Json.of("name", settings.user).with("password", settings.password);
+        Call call = new Call("/v3/auth/authenticate", credentials, deadline);
+        call.lane = Call.Lane.URGENT;
+        try {
+            String received = sender.send(call).text("token");
+            if (!isValidToken(received)) {
+                throw new ProtocolException("the login returned a malformed token");
+            }
+            return received;
+        } catch (BatonException e) {
+            if (e.reason().equals("AUTH_NOT_ENABLED")) {
+                return "";
+            }
+            throw e;
+        }
+    }
+
+    /** Forgets a token that the server has rejected, and returns whether a login can replace it. */
+    boolean reject(String rejected) {
+        if (settings.user != null) {
+            token.compareAndSet(rejected, null);
+        }
+        return settings.user != null;
+    }
+}

@@ -1,0 +1,296 @@
+package baton;
+
+import java.lang.System.Logger.Level;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Collectors;
+
+/**
+ * A lease that this client renews, and the holds and jobs that depend on it.
+ *
+ * <p>The deadline counts from when the last successful renewal was sent. Once it has passed, the session has ended for
+ * good, whatever a late response says.
+ */
+final class Session {
+    /** The timer stops during a system suspend, so it reads the clock at least this often. */
+    private static final long CLOCK_CHECK_INTERVAL = Clock.millis(500);
+
+    final long id;
+
+    private final long ttl;
+    private final Transport transport;
+    private final Threads threads;
+    private final Map<Long, Member> holds = new ConcurrentHashMap<>();
+    private final Set<Member> members = new HashSet<>();
+    private final Set<Call> calls = new HashSet<>();
+    private final CountDownLatch ended = new CountDownLatch(1);
+    private long lastHoldId;
+    private long deadline;
+    private LostException loss;
+
+    /** A hold or a job. The session is not closed while it has members, because their work may still be running. */
+    interface Member {
+        void lose(LostException cause);
+
+        default void update(Json holdStatus) {}
+
+        /** Receives the fencing tokens of the session's job claims at a revision. */
+        default void claimsAt(long revision, Set<Long> tokens) {}
+    }
+
+    private Session(Json opened, long sentAt, Transport transport, Threads threads) {
+        this.transport = transport;
+        this.threads = threads;
+        id = opened.number("session");
+        ttl = Clock.millis(opened.number("ttl_ms"));
+        deadline = sentAt + Clock.millis(opened.number("safe_ms"));
+        if (id == 0 || ttl <= 0) {
+            throw new BatonException("malformed response: the new session has no ID or no TTL", "");
+        }
+    }
+
+    static Call openCall(long ttlMillis, String label, long deadline) {
+        Call call = new Call("/v1/session/open", Json.of("ttl_ms", ttlMillis).with("label", label), deadline);
+        call.lane = Call.Lane.URGENT;
+        return call;
+    }
+
+    static Session open(Call call, Transport transport, Threads threads) throws InterruptedException {
+        Json opened = transport.runInterruptibly(call);
+        Session session = new Session(opened, call.sentAt, transport, threads);
+        session.watchClock();
+        threads.create("renew", () -> session.renew(call.sentAt)).start();
+        threads.create("session", session::watch).start();
+        return session;
+    }
+
+    /** Reads the clock, and returns why the session has ended, or null if it is alive. */
+    LostException loss() {
+        long now = Clock.nowWithSuspend();
+        synchronized (this) {
+            if (loss != null || now < deadline) {
+                return loss;
+            }
+        }
+        end(new LostException(LostException.Code.RENEWAL_FAILED, "the session could not be renewed in time"));
+        return loss();
+    }
+
+    private synchronized long deadline() {
+        return deadline;
+    }
+
+    private void watchClock() {
+        if (loss() == null) {
+            threads.schedule(Math.min(Clock.until(deadline()), CLOCK_CHECK_INTERVAL), this::watchClock);
+        }
+    }
+
+    private void renew(long openedAt) {
+        long due = openedAt + ttl / 3;
+        while (!awaitEnd(due)) {
+            Call call = new Call("/v1/session/renew", request(), deadline());
+            call.lane = Call.Lane.URGENT;
+            call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
+            try {
+                long safe = Clock.millis(run(call).number("safe_ms"));
+                extend(call.sentAt + safe);
+                due = call.sentAt + ttl / 3;
+            } catch (BatonException e) {
+                report("cannot renew the session", e);
+                due = Clock.after(ttl / 10);
+            }
+        }
+    }
+
+    private synchronized void extend(long newDeadline) {
+        if (Clock.nowWithSuspend() < deadline) {
+            deadline = Math.max(deadline, newDeadline);
+        }
+    }
+
+    private void watch() {
+        long keepalive = Math.min(ttl / 3, Clock.millis(10_000));
+        do {
+            try {
+                run(new Call("/v1/session/watch", request(), Clock.NEVER).stream(keepalive, this::dispatch));
+            } catch (BatonException e) {
+                report("cannot watch the session", e);
+            }
+        } while (!awaitEnd(Clock.after(ttl / 10)));
+    }
+
+    private boolean dispatch(Json news) {
+        for (Json status : news.list("holds", Json.class)) {
+            Member hold = holds.get(status.number("id"));
+            if (hold != null) {
+                hold.update(status);
+            }
+        }
+        if (news.has("claims")) {
+            Json claims = news.object("claims");
+            Set<Long> tokens = claims.list("jobs", Json.class).stream()
+                    .map(claim -> claim.number("fencing_token"))
+                    .collect(Collectors.toSet());
+            members().forEach(member -> member.claimsAt(claims.number("revision"), tokens));
+        }
+        return true;
+    }
+
+    private synchronized List<Member> members() {
+        return List.copyOf(members);
+    }
+
+    private boolean awaitEnd(long until) {
+        return Threads.uninterruptibly(() -> ended.await(Clock.until(until), TimeUnit.NANOSECONDS));
+    }
+
+    private void report(String what, BatonException error) {
+        if (loss() == null) {
+            Threads.LOG.log(Level.WARNING, what + ": " + error.getMessage());
+        }
+    }
+
+    /** Returns a request that names this session. */
+    Json request() {
+        return Json.of("session", id);
+    }
+
+    Json run(Call call) {
+        return Threads.uninterruptibly(() -> runInterruptibly(call));
+    }
+
+    /** Runs a call that is cancelled when the session ends. */
+    Json runInterruptibly(Call call) throws InterruptedException {
+        synchronized (this) {
+            calls.add(call);
+            if (loss != null) {
+                call.cancel();
+            }
+        }
+        try {
+            return transport.runInterruptibly(call);
+        } catch (LostException e) {
+            if (e.code() == LostException.Code.SESSION_EXPIRED) {
+                end(e);
+            }
+            throw e;
+        } finally {
+            synchronized (this) {
+                calls.remove(call);
+            }
+        }
+    }
+
+    /** Adds a member, which is lost at once if the session has ended. */
+    void add(Member member) {
+        synchronized (this) {
+            members.add(member);
+        }
+        LostException cause = loss();
+        if (cause != null) {
+            member.lose(cause);
+        }
+    }
+
+    /** Adds a hold and returns its ID. */
+    long addHold(Member hold) {
+        add(hold);
+        synchronized (this) {
+            holds.put(++lastHoldId, hold);
+            return lastHoldId;
+        }
+    }
+
+    synchronized void remove(Member member) {
+        if (members.remove(member)) {
+            closeIfUnused();
+        }
+    }
+
+    void removeHold(long holdId) {
+        remove(holds.remove(holdId));
+    }
+
+    /**
+     * Ends a hold on the server, and returns the loss that the server reports, or null. A release that does not arrive
+     * by {@code until} continues in the background, because the renewals would otherwise keep the hold forever.
+     */
+    LostException release(long holdId, long until) {
+        try {
+            Json response = run(releaseCall(holdId, until));
+            return response.has("lost") ? LostException.from(response.object("lost")) : null;
+        } catch (LostException e) {
+            return e;
+        } catch (BatonException e) {
+            releaseLater(holdId);
+            return null;
+        }
+    }
+
+    private void releaseLater(long holdId) {
+        if (loss() == null) {
+            threads.background(() -> {
+                try {
+                    run(releaseCall(holdId, Clock.NEVER));
+                } catch (BatonException e) {
+                    report("cannot release a hold", e);
+                    threads.schedule(ttl / 3, () -> releaseLater(holdId));
+                }
+            });
+        }
+    }
+
+    private Call releaseCall(long holdId, long until) {
+        return new Call("/v1/session/release", request().with("id", holdId), until);
+    }
+
+    /** Ends the session: signals the loss to all members, and stops its threads and calls. */
+    void end(LostException cause) {
+        if (stop(cause)) {
+            Threads.LOG.log(Level.WARNING, "the session has ended, and its holds are lost: " + cause.getMessage());
+        }
+    }
+
+    private boolean stop(LostException cause) {
+        List<Member> lost;
+        synchronized (this) {
+            if (loss != null) {
+                return false;
+            }
+            loss = cause;
+            lost = members();
+            calls.forEach(Call::cancel);
+            closeIfUnused();
+        }
+        lost.forEach(member -> member.lose(cause));
+        ended.countDown();
+        return true;
+    }
+
+    private void closeIfUnused() {
+        if (loss != null && loss.code() != LostException.Code.SESSION_EXPIRED && members.isEmpty()) {
+            threads.background(() -> revoke(transport, id));
+        }
+    }
+
+    /** Ends the session and releases all of its holds, even those that are still in use. */
+    void close() {
+        stop(new LostException(LostException.Code.SESSION_EXPIRED, "the client was closed"));
+        revoke(transport, id);
+    }
+
+    /** Makes a bounded attempt to close a session, which otherwise expires. */
+    static void revoke(Transport transport, long session) {
+        try {
+            transport.run(new Call("/v1/session/close", Json.of("session", session), Clock.after(Transport.SHORT)));
+        } catch (BatonException e) {
+            Threads.LOG.log(Level.DEBUG, "cannot close the session, so it will expire: " + e.getMessage());
+        }
+    }
+}

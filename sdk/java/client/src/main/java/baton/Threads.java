@@ -1,0 +1,106 @@
+package baton;
+
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+
+/** The daemon threads of one client. Each starts on first use. */
+final class Threads {
+    static final System.Logger LOG = System.getLogger("baton");
+
+    /** Limits how long {@link #close} waits for a thread that is stuck in a callback or a DNS lookup. */
+    private static final long JOIN_TIMEOUT = Clock.millis(5000);
+
+    private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
+    private final ScheduledThreadPoolExecutor timer =
+            new ScheduledThreadPoolExecutor(1, task -> create("timer", task), new ThreadPoolExecutor.DiscardPolicy());
+    private final ExecutorService background = pool("background", 1);
+    private final ExecutorService callbacks = pool("callbacks", 1);
+
+    Threads() {
+        timer.setRemoveOnCancelPolicy(true);
+    }
+
+    /** Returns a thread that has not been started. */
+    Thread create(String name, Runnable task) {
+        threads.removeIf(thread -> thread.getState() == Thread.State.TERMINATED);
+        Thread thread = new Thread(task, "baton-" + name);
+        thread.setDaemon(true);
+        threads.add(thread);
+        return thread;
+    }
+
+    /** Returns a fixed pool. After its shutdown, tasks run in the calling thread, so that no signal is dropped. */
+    ExecutorService pool(String name, int size) {
+        return new ThreadPoolExecutor(
+                size,
+                size,
+                0,
+                TimeUnit.SECONDS,
+                new LinkedBlockingQueue<>(),
+                task -> create(name, task),
+                (task, pool) -> task.run());
+    }
+
+    /** Runs a task after a delay. The task must not block, because the timer also signals losses. */
+    Future<?> schedule(long nanos, Runnable task) {
+        return timer.schedule(task, nanos, TimeUnit.NANOSECONDS);
+    }
+
+    /** Runs a task that makes calls, such as the retry of a release. */
+    void background(Runnable task) {
+        background.execute(task);
+    }
+
+    /** Completes a future on the callback thread, where its dependent actions then run. */
+    <T> void complete(CompletableFuture<T> future, T value) {
+        callbacks.execute(() -> future.complete(value));
+    }
+
+    void close() {
+        timer.shutdownNow();
+        background.shutdown();
+        callbacks.shutdown();
+        long deadline = Clock.after(JOIN_TIMEOUT);
+        threads.forEach(thread -> join(thread, deadline));
+    }
+
+    /** Waits for a thread to end, unless it is the calling thread. */
+    static void join(Thread thread, long deadline) {
+        if (thread != Thread.currentThread()) {
+            uninterruptibly(() -> {
+                TimeUnit.NANOSECONDS.timedJoin(thread, Clock.until(deadline));
+                return null;
+            });
+        }
+    }
+
+    /** An operation that can be repeated after an interrupt. */
+    interface Blocking<T> {
+        T run() throws InterruptedException;
+    }
+
+    /** Runs an operation to its end, and keeps the thread's interrupt status. */
+    static <T> T uninterruptibly(Blocking<T> operation) {
+        boolean interrupted = Thread.interrupted();
+        try {
+            while (true) {
+                try {
+                    return operation.run();
+                } catch (InterruptedException e) {
+                    interrupted = true;
+                }
+            }
+        } finally {
+            if (interrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+}

@@ -1,0 +1,154 @@
+package baton;
+
+import java.io.FileInputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.lang.System.Logger.Level;
+import java.net.Socket;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.Certificate;
+import java.security.cert.X509Certificate;
+import java.util.List;
+import java.util.Objects;
+import java.util.stream.Stream;
+import javax.net.ssl.KeyManager;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLEngine;
+import javax.net.ssl.TrustManager;
+import javax.net.ssl.TrustManagerFactory;
+import javax.net.ssl.X509ExtendedTrustManager;
+
+/** The TLS settings. The files are read on first use and again after they change, so certificates can be rotated. */
+final class Tls {
+    private final Path caCert;
+    private final Path cert;
+    private final Path key;
+    private final boolean skipVerify;
+    private final SSLContext custom;
+
+    private SSLContext loaded;
+    private List<Long> loadedVersions;
+
+    Tls(Path caCert, Path cert, Path key, boolean skipVerify, SSLContext custom) {
+        if ((cert == null) != (key == null)) {
+            throw new InvalidException("a client certificate needs its key: set both BATON_CERT and BATON_KEY");
+        }
+        this.caCert = caCert;
+        this.cert = cert;
+        this.key = key;
+        this.skipVerify = skipVerify;
+        this.custom = custom;
+    }
+
+    /** Returns whether endpoints without a scheme use TLS. */
+    boolean isConfigured() {
+        return caCert != null || cert != null || skipVerify || custom != null;
+    }
+
+    synchronized SSLContext context() {
+        if (custom != null) {
+            return custom;
+        }
+        List<Long> versions = Stream.of(caCert, cert, key)
+                .filter(Objects::nonNull)
+                .map(file -> file.toFile().lastModified())
+                .toList();
+        if (!versions.equals(loadedVersions)) {
+            try {
+                loaded = load();
+            } catch (InvalidException e) {
+                if (loaded == null) {
+                    throw e;
+                }
+                Threads.LOG.log(Level.WARNING, "keeping the previous TLS certificates: " + e.getMessage());
+            }
+            loadedVersions = versions;
+        }
+        return loaded;
+    }
+
+    private SSLContext load() {
+        try {
+            SSLContext context = SSLContext.getInstance("TLS");
+            context.init(cert == null ? null : keyManagers(), trustManagers(), null);
+            return context;
+        } catch (GeneralSecurityException | IOException e) {
+            throw new InvalidException("invalid TLS settings: " + e.getMessage());
+        }
+    }
+
+    private KeyManager[] keyManagers() throws GeneralSecurityException, IOException {
+        Certificate[] chain = read("cert", cert, Pem::certificates);
+        String algorithm = chain[0].getPublicKey().getAlgorithm();
+        char[] password = {};
+        KeyStore store = emptyStore();
+        store.setKeyEntry("client", read("key", key, pem -> Pem.privateKey(pem, algorithm)), password, chain);
+        KeyManagerFactory factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+        factory.init(store, password);
+        return factory.getKeyManagers();
+    }
+
+    private TrustManager[] trustManagers() throws GeneralSecurityException, IOException {
+        if (skipVerify) {
+            return new TrustManager[] {new TrustAll()};
+        }
+        KeyStore store = null;
+        if (caCert != null) {
+            store = emptyStore();
+            for (Certificate authority : read("cacert", caCert, Pem::certificates)) {
+                store.setCertificateEntry("ca" + store.size(), authority);
+            }
+        }
+        TrustManagerFactory factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+        factory.init(store);
+        return factory.getTrustManagers();
+    }
+
+    private static KeyStore emptyStore() throws GeneralSecurityException, IOException {
+        // The store is never written, and PKCS12 would spend time on key derivation.
+        KeyStore store = KeyStore.getInstance("JKS");
+        store.load(null, null);
+        return store;
+    }
+
+    private interface Parser<T> {
+        T parse(byte[] pem) throws GeneralSecurityException;
+    }
+
+    private static <T> T read(String setting, Path file, Parser<T> parser) {
+        try (InputStream in = new FileInputStream(file.toFile())) {
+            return parser.parse(in.readAllBytes());
+        } catch (GeneralSecurityException | IOException e) {
+            throw new InvalidException("invalid " + setting + " \"" + file + "\": " + e.getMessage());
+        }
+    }
+
+    /** Accepts every certificate and host name. */
+    private static final class TrustAll extends X509ExtendedTrustManager {
+        @Override
+        public void checkServerTrusted(X509Certificate[] chain, String authType) {}
+
+        @Override
+        public void checkServerTrusted(X509Certificate[] chain, String authType, Socket socket) {}
+
+        @Override
+        public void checkServerTrusted(X509Certificate[] chain, String authType, SSLEngine engine) {}
+
+        @Override
+        public void checkClientTrusted(X509Certificate[] chain, String authType) {}
+
+        @Override
+        public void checkClientTrusted(X509Certificate[] chain, String authType, Socket socket) {}
+
+        @Override
+        public void checkClientTrusted(X509Certificate[] chain, String authType, SSLEngine engine) {}
+
+        @Override
+        public X509Certificate[] getAcceptedIssuers() {
+            return new X509Certificate[0];
+        }
+    }
+}

@@ -1,0 +1,251 @@
+package baton;
+
+import java.io.IOException;
+import java.lang.System.Logger.Level;
+import java.net.SocketTimeoutException;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Predicate;
+import java.util.stream.Collectors;
+
+/** Runs calls with failover and retries. */
+final class Transport {
+    /** Time for a call that must not delay its caller for long. It allows for one silent endpoint. */
+    static final long SHORT = Clock.millis(3000);
+
+    private static final long BACKOFF_MIN = Clock.millis(25);
+    private static final long BACKOFF_MAX = Clock.millis(400);
+    private static final int PATIENCE_MAX = 8;
+
+    private final Settings settings;
+    private final Http http;
+    private final Login login;
+    private final java.util.concurrent.Semaphore slots = new java.util.concurrent.Semaphore(Http.POOL_SIZE, true);
+    /** Selects the current endpoint. Calls that fail together advance it only once. */
+    private final AtomicLong failovers = new AtomicLong();
+
+    private final Map<Endpoint, String> lastFailures = new ConcurrentHashMap<>();
+    private final Set<Call> running = ConcurrentHashMap.newKeySet();
+    private volatile boolean closed;
+
+    Transport(Settings settings, Threads threads) {
+        this.settings = settings;
+        http = new Http(settings, threads);
+        login = new Login(settings);
+    }
+
+    /** Returns a call that ends after the client's timeout. */
+    Call newCall(String path, Json body) {
+        return new Call(path, body, Clock.after(settings.timeout));
+    }
+
+    Json read(String path, Json body) {
+        return run(newCall(path, body));
+    }
+
+    Json write(String path, Json body) {
+        return run(newCall(path, body).write());
+    }
+
+    Json run(Call call) {
+        return Threads.uninterruptibly(() -> runInterruptibly(call));
+    }
+
+    Json runInterruptibly(Call call) throws InterruptedException {
+        running.add(call);
+        try {
+            Retries retries = new Retries(call);
+            while (true) {
+                checkOpen();
+                if (Thread.interrupted()) {
+                    throw new InterruptedException();
+                } else if (call.isCancelled() || Clock.until(call.deadline) <= 0) {
+                    throw retries.giveUp();
+                }
+                Json response = retries.attempt();
+                if (response != null) {
+                    return response;
+                }
+            }
+        } finally {
+            running.remove(call);
+        }
+    }
+
+    /** Reads a stream until a message satisfies {@code isLast}. Returns false if {@code deadline} passes first. */
+    boolean await(String path, Json body, long deadline, Predicate<Json> isLast) throws InterruptedException {
+        Call call = new Call(path, body, firstResponseDeadline(deadline)).stream(isLast.negate());
+        call.streamDeadline = deadline;
+        try {
+            runInterruptibly(call);
+            return true;
+        } catch (UnavailableException e) {
+            if (call.messages > 0) {
+                return false;
+            }
+            throw e;
+        }
+    }
+
+    /**
+     * Returns how long a wait that ends at {@code deadline} may take to reach the cluster. Even a try gets the client's
+     * timeout, because only a response can tell whether the resource is busy.
+     */
+    long firstResponseDeadline(long deadline) {
+        long remaining = Clock.until(deadline);
+        return Clock.after(remaining <= 0 ? settings.timeout : Math.min(settings.timeout, Math.max(remaining, SHORT)));
+    }
+
+    UnavailableException unavailable(String reason) {
+        return new UnavailableException("the cluster is unavailable: " + describeFailures(), reason);
+    }
+
+    private String describeFailures() {
+        return settings.endpoints.stream()
+                .map(endpoint -> endpoint + ": " + lastFailures.getOrDefault(endpoint, "no response in time"))
+                .collect(Collectors.joining("; "));
+    }
+
+    void checkOpen() {
+        if (closed) {
+            throw new ClosedException("the client is closed");
+        }
+    }
+
+    void close() {
+        closed = true;
+        running.forEach(Call::cancel);
+        http.close();
+    }
+
+    /** The retry state of one call. */
+    private final class Retries {
+        private final Call call;
+        private final int size = settings.endpoints.size();
+        private final Set<Endpoint> unsupported = new HashSet<>();
+        private int failures;
+        private int timeouts;
+        private int pauses;
+        private String reason = "";
+
+        Retries(Call call) {
+            this.call = call;
+        }
+
+        /** Makes one attempt. Returns null, after any backoff, if the call should be retried. */
+        Json attempt() throws InterruptedException {
+            boolean pooled = call.lane == Call.Lane.POOLED;
+            if (pooled && !slots.tryAcquire(Clock.until(call.deadline), TimeUnit.NANOSECONDS)) {
+                return null;
+            }
+            call.beginAttempt();
+            long position = failovers.get();
+            Endpoint endpoint = settings.endpoints.get((int) (position % size));
+            int patience = Math.min(PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
+            long messages = call.messages;
+            String token = null;
+            boolean failOver;
+            try {
+                token = login.token(call.deadline, request -> attemptLogin(request, endpoint, patience));
+                Json response = http.attempt(call, endpoint, token, patience);
+                lastFailures.remove(endpoint);
+                return response;
+            } catch (IOException e) {
+                if (call.wasAborted()) {
+                    return null;
+                }
+                boolean timedOut = e instanceof SocketTimeoutException;
+                if (timedOut && call.messages > messages && Clock.until(call.deadline) <= 0) {
+                    // The caller's timeout has ended a healthy stream.
+                    return null;
+                }
+                timeouts += timedOut ? 1 : 0;
+                lastFailures.put(endpoint, e.getClass().getSimpleName() + ": " + e.getMessage());
+                failOver = true;
+            } catch (BatonException e) {
+                failOver = classify(e, endpoint, token);
+                reason = e.reason();
+                lastFailures.put(endpoint, e.getMessage());
+            } finally {
+                if (pooled) {
+                    slots.release();
+                }
+            }
+            if (call.messages > messages) {
+                timeouts = 0;
+                pauses = 0;
+            }
+            if (failOver) {
+                leave(position, endpoint);
+            }
+            if (!failOver || ++failures % size == 0) {
+                long backoff = Math.min(BACKOFF_MAX, BACKOFF_MIN << Math.min(pauses++, 10));
+                call.pause(ThreadLocalRandom.current().nextLong(backoff / 2, backoff));
+            }
+            return null;
+        }
+
+        private Json attemptLogin(Call request, Endpoint endpoint, int patience) throws IOException {
+            running.add(request);
+            try {
+                checkOpen();
+                return http.attempt(request, endpoint, "", patience);
+            } finally {
+                running.remove(request);
+            }
+        }
+
+        /** Returns whether to retry on another endpoint or on the same one. Throws an error that is not retried. */
+        private boolean classify(BatonException error, Endpoint endpoint, String token) {
+            switch (error.reason()) {
+                case "UNAVAILABLE", "OUTCOME_UNKNOWN" -> {
+                    return true;
+                }
+                case "OVERLOADED", "SUPERSEDED" -> {
+                    return false;
+                }
+                case "UNAUTHENTICATED" -> {
+                    if (login.reject(token)) {
+                        return false;
+                    }
+                }
+                case "UNSUPPORTED" -> {
+                    // During a rolling upgrade, another member may support the call.
+                    if (unsupported.add(endpoint) && unsupported.size() < size) {
+                        return true;
+                    }
+                }
+                case "INTERNAL" -> {
+                    if (call.deadline == Clock.NEVER) {
+                        return true;
+                    } else if (call.requestId != null && call.uncertain) {
+                        throw new OutcomeUnknownException(error.getMessage(), error.reason());
+                    }
+                }
+                default -> {}
+            }
+            throw error;
+        }
+
+        private void leave(long position, Endpoint endpoint) {
+            if (size > 1 && failovers.compareAndSet(position, position + 1)) {
+                Threads.LOG.log(Level.DEBUG, () -> "leaving " + endpoint + ": " + lastFailures.get(endpoint));
+                running.forEach(other -> other.breakOff(endpoint));
+            }
+        }
+
+        BatonException giveUp() {
+            if (call.requestId != null && call.uncertain) {
+                return new OutcomeUnknownException(
+                        "the write to " + call.path + " may or may not have taken effect: " + describeFailures(),
+                        reason);
+            }
+            return unavailable(reason);
+        }
+    }
+}

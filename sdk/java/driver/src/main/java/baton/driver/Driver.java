@@ -1,0 +1,211 @@
+package baton.driver;
+
+import baton.BatonException;
+import baton.Client;
+import baton.DistributedLock;
+import baton.Grant;
+import baton.Hold;
+import baton.Job;
+import baton.Watch;
+import baton.Worker;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/** Executes the conformance runner's commands through the public API. The protocol is in sdk/conformance. */
+public final class Driver {
+    private final Client client;
+    private final CompletableFuture<Void> closed = new CompletableFuture<>();
+    private final AtomicInteger lastWork = new AtomicInteger();
+    private final Map<Integer, Work> works = new ConcurrentHashMap<>();
+    private final Map<Integer, CompletableFuture<Void>> cancellations = new ConcurrentHashMap<>();
+
+    /** A hold or a job, and the commands that must run in its thread. */
+    private record Work(int number, Grant grant, BlockingQueue<Command> inbox) {}
+
+    private static final class FailedException extends RuntimeException {
+        private static final long serialVersionUID = 1L;
+
+        FailedException() {
+            super("boom");
+        }
+    }
+
+    private interface Step {
+        void run() throws Exception;
+    }
+
+    private Driver(Client client) {
+        this.client = client;
+    }
+
+    /** Serves commands until the end of standard input. */
+    public static void main(String[] args) throws IOException {
+        Command startup = new Command(Map.of());
+        Driver driver;
+        try {
+            driver = new Driver(Client.create());
+        } catch (BatonException e) {
+            startup.emitError("ready", e);
+            return;
+        }
+        startup.emit("ready");
+        BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        for (String line = in.readLine(); line != null; line = in.readLine()) {
+            driver.dispatch(Command.parse(line));
+        }
+        Runtime.getRuntime().halt(0);
+    }
+
+    private void dispatch(Command command) {
+        switch (command.text("op")) {
+            case "stats" -> command.emit("done", "tasks", Thread.activeCount());
+            case "nest" -> work(command).inbox().add(command);
+            case "finish" -> complete(command, () -> work(command).inbox().add(command));
+            case "cancel" ->
+                complete(command, () -> cancellation(command.number("target")).complete(null));
+            default -> new Thread(() -> complete(command, () -> execute(command))).start();
+        }
+    }
+
+    private static void complete(Command command, Step step) {
+        try {
+            step.run();
+            command.emit("done");
+        } catch (Exception e) {
+            command.emitError("done", e instanceof ExecutionException ? e.getCause() : e);
+        }
+    }
+
+    private void execute(Command command) throws Exception {
+        String name = command.text("name");
+        switch (command.text("op")) {
+            case "lock" -> lock(command);
+            case "acquire" -> begin(command, client.lock(name).detached().acquire());
+            case "release" -> hold(command).close();
+            case "check" -> {
+                Thread.sleep(command.millis("stall_ms").orElse(Duration.ZERO).toMillis());
+                work(command).grant().check();
+            }
+            case "put" -> hold(command).put(command.text("key"), command.text("value"));
+            case "lead" ->
+                client.election(name)
+                        .run(command.text("value"), term -> perform(command, term))
+                        .await();
+            case "observe" -> observe(command);
+            case "push" -> client.queue(command.text("queue")).push(command.text("payload"));
+            case "work" -> runWorker(command);
+            case "close" -> {
+                client.close();
+                closed.complete(null);
+            }
+            case "fork" -> fork(command.flag("linger"));
+            default -> throw new IllegalArgumentException("unknown op " + command.text("op"));
+        }
+    }
+
+    private void lock(Command command) throws InterruptedException {
+        cancellation(command.number("id")).thenRun(Thread.currentThread()::interrupt);
+        DistributedLock lock = client.lock(command.text("name"));
+        Optional<Duration> timeout = command.flag("try") ? Optional.of(Duration.ZERO) : command.millis("timeout_ms");
+        if (command.flag("blind")) {
+            try (Hold hold = timeout.isPresent() ? lock.acquire(timeout.get()) : lock.acquire()) {
+                perform(command, hold);
+            }
+        } else if (timeout.isPresent()) {
+            lock.run(timeout.get(), hold -> perform(command, hold));
+        } else {
+            lock.run(hold -> perform(command, hold));
+        }
+    }
+
+    private void observe(Command command) {
+        Watch<?> watch = client.election(command.text("name"))
+                .observe(current -> current.ifPresentOrElse(
+                        leader ->
+                                command.emit("leader", "token", Long.toString(leader.token()), "value", leader.value()),
+                        () -> command.emit("leader")));
+        closed.join();
+        watch.close();
+    }
+
+    private void runWorker(Command command) throws InterruptedException, ExecutionException {
+        Worker worker = client.queue(command.text("queue"))
+                .worker()
+                .concurrency(command.number("concurrency"))
+                .grace(command.millis("grace_ms").orElseThrow())
+                .onError(error -> command.emitError("error", error))
+                .start(job -> perform(command, job));
+        cancellation(command.number("id")).thenRun(worker::stop);
+        worker.await();
+    }
+
+    private static void fork(boolean linger) throws IOException, InterruptedException {
+        if (linger) {
+            new ProcessBuilder("sleep", "120").start();
+        } else {
+            new ProcessBuilder("true").start().waitFor();
+        }
+    }
+
+    private Work begin(Command command, Grant grant) {
+        Work work = new Work(lastWork.incrementAndGet(), grant, new LinkedBlockingQueue<>());
+        works.put(work.number(), work);
+        List<Object> fields = new ArrayList<>(List.of("work", work.number(), "token", Long.toString(grant.token())));
+        if (grant instanceof Job job) {
+            fields.addAll(List.of("payload", job.text(), "attempt", job.attempt()));
+        }
+        command.emit("started", fields.toArray());
+        return work;
+    }
+
+    /** Runs the body of a block, a term or a job, which ends only on the command {@code finish}. */
+    private void perform(Command command, Grant grant) throws InterruptedException {
+        Work work = begin(command, grant);
+        boolean signalled = false;
+        Command next = null;
+        while (next == null || !next.text("op").equals("finish")) {
+            try {
+                Command received = work.inbox().take();
+                if (received.text("op").equals("nest")) {
+                    complete(received, () -> client.lock(received.text("name")).run(hold -> {}));
+                }
+                next = received;
+            } catch (InterruptedException e) {
+                if (!signalled) {
+                    command.emit("signal", "work", work.number());
+                }
+                signalled = true;
+            }
+        }
+        switch (next.text("outcome")) {
+            case "fail" -> throw new FailedException();
+            case "stop" -> throw new InterruptedException();
+            default -> {}
+        }
+    }
+
+    private Work work(Command command) {
+        return works.get(command.number("work"));
+    }
+
+    private Hold hold(Command command) {
+        return (Hold) work(command).grant();
+    }
+
+    private CompletableFuture<Void> cancellation(int id) {
+        return cancellations.computeIfAbsent(id, key -> new CompletableFuture<>());
+    }
+}

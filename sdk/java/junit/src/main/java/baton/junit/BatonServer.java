@@ -1,0 +1,100 @@
+package baton.junit;
+
+import baton.Client;
+import baton.Hold;
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+
+/**
+ * A real single-member cluster for tests, with temporary data and a free port. It runs {@code batond --dev} from
+ * {@code BATON_BATOND} or the PATH, and exits with this JVM. This class does not need JUnit.
+ */
+public final class BatonServer implements AutoCloseable {
+    private static final int TIMEOUT_SECONDS = 60;
+
+    private final Process process;
+    private final String url;
+
+    private BatonServer(Process process, String url) {
+        this.process = process;
+        this.url = url;
+    }
+
+    /** Starts a server with further flags for batond, and waits until it is ready. */
+    public static BatonServer start(String... flags) {
+        String configured = System.getenv().getOrDefault("BATON_BATOND", "");
+        return start(configured.isEmpty() ? "batond" : configured, List.of(flags));
+    }
+
+    static BatonServer start(String binary, List<String> flags) {
+        List<String> command = new ArrayList<>(List.of(binary, "--dev"));
+        command.addAll(flags);
+        Process process;
+        try {
+            process = new ProcessBuilder(command)
+                    .redirectError(ProcessBuilder.Redirect.INHERIT)
+                    .start();
+        } catch (IOException e) {
+            throw new IllegalStateException(
+                    "cannot run \"" + binary + "\": build it with cargo, then set BATON_BATOND or add it to the PATH",
+                    e);
+        }
+        String url = firstLine(process);
+        if (url == null || !url.startsWith("http")) {
+            stop(process);
+            throw new IllegalStateException(String.join(" ", command) + " did not start; see its standard error");
+        }
+        return new BatonServer(process, url);
+    }
+
+    private static String firstLine(Process process) {
+        FutureTask<String> line = new FutureTask<>(process.inputReader()::readLine);
+        Thread reader = new Thread(line, "batond-output");
+        reader.setDaemon(true);
+        reader.start();
+        try {
+            return line.get(TIMEOUT_SECONDS, TimeUnit.SECONDS);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            return null;
+        } catch (ExecutionException | TimeoutException e) {
+            return null;
+        }
+    }
+
+    /** Returns the client URL. */
+    public String url() {
+        return url;
+    }
+
+    /** Returns a builder for a client of this server, which ignores the environment's settings. */
+    public Client.Builder clientBuilder() {
+        return Client.builder().environment(Map.of()).endpoints(url);
+    }
+
+    /** Takes a hold away as an operator would, to test how code handles a loss. Returns once the holder knows. */
+    public void revoke(Hold hold) {
+        hold.forceRelease();
+        hold.whenLost().copy().orTimeout(TIMEOUT_SECONDS, TimeUnit.SECONDS).join();
+    }
+
+    /** Stops the server, which removes its data. */
+    @Override
+    public void close() {
+        stop(process);
+    }
+
+    private static void stop(Process process) {
+        process.destroy();
+        process.onExit()
+                .completeOnTimeout(process, TIMEOUT_SECONDS, TimeUnit.SECONDS)
+                .join();
+        process.destroyForcibly();
+    }
+}

@@ -1,0 +1,40 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+
+  <parent>
+    <groupId>baton</groupId>
+    <artifactId>baton-parent</artifactId>
+    <version>0.1.0</version>
+  </parent>
+  <artifactId>baton-shedlock</artifactId>
+  <description>ShedLock's LockProvider on Baton</description>
+
+  <properties>
+    <module.name>baton.shedlock</module.name>
+  </properties>
+
+  <dependencies>
+    <dependency>
+      <groupId>baton</groupId>
+      <artifactId>baton-client</artifactId>
+      <version>${project.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>net.javacrumbs.shedlock</groupId>
+      <artifactId>shedlock-core</artifactId>
+      <version>7.9.0</version>
+    </dependency>
+    <dependency>
+      <groupId>baton</groupId>
+      <artifactId>baton-junit</artifactId>
+      <version>${project.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter</artifactId>
+      <scope>test</scope>
+    </dependency>
+  </dependencies>
+</project>

@@ -1,0 +1,112 @@
+package baton.shedlock;
+
+import baton.BatonException;
+import baton.Client;
+import baton.ExpiringKey;
+import baton.Names;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
+import net.javacrumbs.shedlock.core.AbstractSimpleLock;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.LockException;
+
+/**
+ * ShedLock's lock provider on Baton.
+ *
+ * <p>Each lock is a key with a lease of {@code lockAtMostFor} that nothing renews. An early unlock shortens the lease
+ * to the rest of {@code lockAtLeastFor}. The cluster measures both, so they hold even if the process exits, and the
+ * clients' clocks need not agree. ShedLock cannot tell a running task that its lock has expired.
+ */
+public final class BatonLockProvider implements ExtensibleLockProvider {
+    private static final System.Logger LOG = System.getLogger("baton.shedlock");
+    /** Leases cannot be shorter than this by default, so an unlock waits out a shorter rest of lockAtLeastFor. */
+    private static final Duration MIN_LEASE = Duration.ofMillis(300);
+
+    private final Client client;
+    private final String prefix;
+
+    /** Creates a provider whose keys are {@code shedlock/NAME}. */
+    public BatonLockProvider(Client client) {
+        this(client, "shedlock/");
+    }
+
+    /** Creates a provider whose keys are {@code prefix} and the escaped name of the lock. */
+    public BatonLockProvider(Client client, String prefix) {
+        this.client = Objects.requireNonNull(client, "client");
+        this.prefix = Objects.requireNonNull(prefix, "prefix");
+    }
+
+    @Override
+    public Optional<SimpleLock> lock(LockConfiguration configuration) {
+        String name = prefix + Names.escape(configuration.getName());
+        long start = System.nanoTime();
+        return translate(() -> client.kv().putIfAbsent(name, client.label(), lease(configuration)))
+                .map(key -> new BatonLock(key, configuration, start));
+    }
+
+    private static Duration lease(LockConfiguration configuration) {
+        return configuration.getLockAtMostFor().isZero() ? MIN_LEASE : configuration.getLockAtMostFor();
+    }
+
+    private static <T> T translate(Supplier<T> call) {
+        try {
+            return call.get();
+        } catch (BatonException e) {
+            throw new LockException(e.getMessage(), e);
+        }
+    }
+
+    private static final class BatonLock extends AbstractSimpleLock {
+        private final ExpiringKey key;
+        private final long start;
+
+        BatonLock(ExpiringKey key, LockConfiguration configuration, long start) {
+            super(configuration);
+            this.key = key;
+            this.start = start;
+        }
+
+        @Override
+        protected void doUnlock() {
+            Duration rest = restOf(lockConfiguration.getLockAtLeastFor());
+            boolean waitedOut = rest.compareTo(MIN_LEASE) < 0 && sleep(rest);
+            if (!translate(() -> waitedOut ? key.delete() : key.expireIn(rest))) {
+                LOG.log(Level.WARNING, "lock \"" + lockConfiguration.getName() + "\" was lost while its task ran");
+            }
+        }
+
+        @Override
+        protected Optional<SimpleLock> doExtend(LockConfiguration extended) {
+            long now = System.nanoTime();
+            if (restOf(lockConfiguration.getLockAtMostFor()).isNegative()) {
+                // The lease can outlast lockAtMostFor, but ShedLock requires that an expired lock is not extended.
+                translate(key::delete);
+                return Optional.empty();
+            }
+            return translate(() -> key.expireIn(lease(extended)))
+                    ? Optional.of(new BatonLock(key, extended, now))
+                    : Optional.empty();
+        }
+
+        private Duration restOf(Duration span) {
+            return span.minusNanos(System.nanoTime() - start);
+        }
+
+        /** Returns false if the thread was interrupted before the time had passed. */
+        private static boolean sleep(Duration time) {
+            try {
+                TimeUnit.NANOSECONDS.sleep(time.toNanos());
+                return true;
+            } catch (InterruptedException e) {
+                Thread.currentThread().interrupt();
+                return false;
+            }
+        }
+    }
+}
