@@ -1,0 +1,183 @@
+// The conformance driver. sdk/conformance/README.md describes its protocol.
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+
+import { Client, type Hold, type Job, type LockOptions } from "baton-client";
+
+interface Command {
+  op: string;
+  id: number;
+  name: string;
+  key: string;
+  value: string;
+  queue: string;
+  payload: string;
+  work: number;
+  target: number;
+  outcome: "ok" | "fail" | "stop";
+  try?: boolean;
+  blind?: boolean;
+  linger?: boolean;
+  timeout_ms?: number;
+  stall_ms?: number;
+  grace_ms?: number;
+  concurrency?: number;
+}
+
+/** Something to do inside a work's own async context. Returns true to end the work. */
+type Action = () => boolean | Promise<boolean>;
+
+interface Work {
+  subject: Hold | Job<string>;
+  actions: Action[];
+  wake?: () => void;
+}
+
+class Failed extends Error {
+  override readonly name = "Failed";
+}
+
+const works: Work[] = [];
+const cancellers = new Map<number, AbortController>();
+
+function emit(event: object): void {
+  process.stdout.write(`${JSON.stringify(event)}\n`);
+}
+
+function describe(error: unknown): object {
+  const { name, message } = error as Error;
+  return { error: name === "AbortError" ? "Cancelled" : name, message };
+}
+
+function workOf({ work }: Command): Work {
+  const found = works[work - 1];
+  if (!found) throw new RangeError(`unknown work ${work}`);
+  return found;
+}
+
+function enqueue(work: Work, action: Action): void {
+  work.actions.push(action);
+  work.wake?.();
+}
+
+function start({ id }: Command, subject: Work["subject"]): Work {
+  const work = { subject, actions: [] };
+  const job = "payload" in subject ? { payload: subject.payload, attempt: subject.attempt } : {};
+  emit({ id, event: "started", work: works.push(work), token: subject.token.toString(), ...job });
+  return work;
+}
+
+async function runWork(command: Command, subject: Work["subject"]): Promise<void> {
+  const work = start(command, subject);
+  const number = works.length;
+  const onSignal = (): void => emit({ id: command.id, event: "signal", work: number });
+  if (subject.signal.aborted) onSignal();
+  else if (!command.blind) subject.signal.addEventListener("abort", onSignal);
+  for (;;) {
+    const action = work.actions.shift();
+    if (!action) await new Promise<void>((resolve) => (work.wake = resolve));
+    else if (await action()) return;
+  }
+}
+
+function finish(work: Work, outcome: Command["outcome"]): boolean {
+  if (outcome === "fail") throw new Failed("boom");
+  if (outcome === "stop") work.subject.signal.throwIfAborted();
+  return true;
+}
+
+async function execute(client: Client, command: Command, signal: AbortSignal): Promise<object | undefined> {
+  const { id, name } = command;
+  const hold = (): Hold => workOf(command).subject as Hold;
+  const queue = () => client.queue(command.queue, { encoding: "text" });
+  switch (command.op) {
+    case "lock":
+      await client.locks.request(name, { signal, timeout: command.try ? 0 : command.timeout_ms }, (lock) => runWork(command, lock));
+      break;
+    case "acquire":
+      start(command, await client.locks.acquire(name));
+      break;
+    case "release":
+      await hold().release();
+      break;
+    case "finish":
+      enqueue(workOf(command), () => finish(workOf(command), command.outcome));
+      break;
+    case "check":
+      if (command.stall_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, command.stall_ms);
+      workOf(command).subject.check();
+      break;
+    case "put":
+      await hold().put(command.key, command.value);
+      break;
+    case "nest":
+      await new Promise((resolve, reject) => {
+        enqueue(workOf(command), async () => {
+          await client.locks.request(name, () => undefined).then(resolve, reject);
+          return false;
+        });
+      });
+      break;
+    case "lead":
+      await client.election(name).run(command.value, (leadership) => runWork(command, leadership), { signal });
+      break;
+    case "observe":
+      for await (const leader of client.election(name).observe({ signal })) {
+        emit({ id, event: "leader", token: leader?.token.toString(), value: leader?.value });
+      }
+      break;
+    case "push":
+      await queue().push(command.payload);
+      break;
+    case "work": {
+      const onError = (error: unknown): void => emit({ id, event: "error", ...describe(error) });
+      const options = { concurrency: command.concurrency, grace: command.grace_ms, signal, onError };
+      await queue().work((job) => runWork(command, job), options).done;
+      break;
+    }
+    case "cancel":
+      cancellers.get(command.target)?.abort();
+      break;
+    case "close":
+      await client.close();
+      break;
+    case "stats":
+      return { tasks: process.getActiveResourcesInfo().length };
+    case "fork": {
+      const child = command.linger ? spawn("sleep", ["120"], { stdio: "ignore" }) : spawn("true", { stdio: "ignore" });
+      await once(child, command.linger ? "spawn" : "exit");
+      break;
+    }
+    case "misspell":
+      await client.locks.request("misspelt", { timout: 1000 } as LockOptions, () => undefined);
+      break;
+    default:
+      throw new RangeError(`unknown op ${command.op}`);
+  }
+  return undefined;
+}
+
+function serve(client: Client): void {
+  createInterface(process.stdin)
+    .on("close", () => process.exit())
+    .on("line", (line) => {
+      const command = JSON.parse(line) as Command;
+      const canceller = new AbortController();
+      cancellers.set(command.id, canceller);
+      void execute(client, command, canceller.signal)
+        .catch(describe)
+        .then((result) => {
+          cancellers.delete(command.id);
+          emit({ id: command.id, event: "done", ...result });
+        });
+    });
+}
+
+try {
+  serve(new Client());
+  emit({ event: "ready" });
+} catch (error) {
+  emit({ event: "ready", ...describe(error) });
+}

@@ -1,0 +1,23 @@
+// Compiles the package. npm runs this for `npm pack` and for an install from a path, where it does not install the compiler itself.
+
+import { execFileSync } from "node:child_process";
+import { existsSync, rmSync } from "node:fs";
+import process from "node:process";
+
+const compiler = "node_modules/typescript/bin/tsc";
+const run = (...args) => execFileSync(process.execPath, args, { stdio: ["ignore", process.stderr, process.stderr] });
+
+if (!existsSync(compiler)) {
+  run(
+    process.env.npm_execpath,
+    "ci",
+    "--prefix=.",
+    "--global=false",
+    "--include=dev",
+    "--ignore-scripts",
+    "--no-audit",
+    "--no-fund",
+  );
+}
+rmSync("dist", { recursive: true, force: true });
+run(compiler);

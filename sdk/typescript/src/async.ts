@@ -1,0 +1,144 @@
+// Cancellation and timers. No timer or socket of the SDK keeps the process alive; only `keepAlive` does.
+
+import { now } from "./clock.js";
+
+/** Node.js fires a longer timer immediately. */
+const TIMER_MAX = 2 ** 31 - 1;
+
+export type Cleanup = () => void;
+export type Signals = readonly (AbortSignal | undefined)[];
+
+/** Calls `callback` after `ms`, which may be `Infinity`. */
+export function after(ms: number, callback: () => void): Cleanup {
+  const due = now() + ms;
+  let timer: NodeJS.Timeout | undefined;
+  const arm = (): void => {
+    const fire = (): void => (now() < due ? arm() : callback());
+    timer = setTimeout(fire, Math.min(Math.max(Math.ceil(due - now()), 1), TIMER_MAX)).unref();
+  };
+  if (ms !== Infinity) arm();
+  return () => clearTimeout(timer);
+}
+
+let keepers = 0;
+let keeper: NodeJS.Timeout | undefined;
+
+/** Keeps the process alive until the returned function is called. */
+export function keepAlive(): Cleanup {
+  if (keepers++ === 0) keeper = setInterval(() => undefined, TIMER_MAX);
+  let isDone = false;
+  return () => {
+    if (!isDone && --keepers === 0) clearInterval(keeper);
+    isDone = true;
+  };
+}
+
+/** Keeps the process alive until `promise` settles. */
+export function foreground<T>(promise: Promise<T>): Promise<T> {
+  return promise.finally(keepAlive());
+}
+
+const subscribers = new WeakMap<AbortSignal, Set<(reason: unknown) => void>>();
+
+/** Shares one event listener per signal, because Node.js warns about more than ten. */
+function subscribersOf(signal: AbortSignal): Set<(reason: unknown) => void> {
+  const existing = subscribers.get(signal);
+  if (existing) return existing;
+  const created = new Set<(reason: unknown) => void>();
+  subscribers.set(signal, created);
+  signal.addEventListener("abort", () => created.forEach((notify) => notify(signal.reason)), { once: true });
+  return created;
+}
+
+/** Calls `callback` when one of the signals aborts, or immediately if one has. */
+export function onAbort(signals: Signals, callback: (reason: unknown) => void): Cleanup {
+  const present = signals.filter((signal) => signal !== undefined);
+  const aborted = present.find((signal) => signal.aborted);
+  if (aborted) {
+    callback(aborted.reason);
+    return () => undefined;
+  }
+  const sets = present.map(subscribersOf);
+  const cleanup = (): void => sets.forEach((set) => set.delete(notify));
+  const notify = (reason: unknown): void => {
+    cleanup();
+    callback(reason);
+  };
+  sets.forEach((set) => set.add(notify));
+  return cleanup;
+}
+
+export function throwIfAborted(signals: Signals): void {
+  for (const signal of signals) signal?.throwIfAborted();
+}
+
+export function isAborted(signals: Signals): boolean {
+  return signals.some((signal) => signal?.aborted);
+}
+
+export const TIMED_OUT = Symbol("timed out");
+
+/** Waits for `promise` for at most `ms`. Rejects with the reason of a signal that aborts first. */
+export async function race<T>(promise: Promise<T>, signals: Signals, ms = Infinity): Promise<T | typeof TIMED_OUT> {
+  const cleanups: Cleanup[] = [];
+  try {
+    return await new Promise((resolve, reject) => {
+      promise.then(resolve, reject);
+      cleanups.push(
+        onAbort(signals, reject),
+        after(ms, () => resolve(TIMED_OUT)),
+      );
+    });
+  } finally {
+    cleanups.forEach((cleanup) => cleanup());
+  }
+}
+
+/** Waits for `ms`, or until one of the signals aborts. Never rejects. */
+export async function sleep(ms: number, signals: Signals): Promise<void> {
+  await race(new Promise(() => undefined), signals, ms).catch(() => undefined);
+}
+
+/** A promise with the function that resolves it. */
+export class Deferred<T = void> {
+  resolve!: (value: T) => void;
+  readonly promise = new Promise<T>((resolve) => (this.resolve = resolve));
+}
+
+/** A FIFO semaphore. */
+export class Slots {
+  #free: number;
+  readonly #waiters = new Set<Deferred>();
+
+  constructor(count: number) {
+    this.#free = count;
+  }
+
+  /** Takes a slot, or returns false if none becomes free within `ms`. */
+  async take(signals: Signals, ms: number): Promise<boolean> {
+    if (this.#free > 0) {
+      this.#free--;
+      return true;
+    }
+    const waiter = new Deferred();
+    this.#waiters.add(waiter);
+    let isTaken = false;
+    try {
+      isTaken = (await race(waiter.promise, signals, ms)) !== TIMED_OUT;
+      return isTaken;
+    } finally {
+      // The slot may have been handed over just after the wait ended.
+      if (!this.#waiters.delete(waiter) && !isTaken) this.release();
+    }
+  }
+
+  release(): void {
+    const [next] = this.#waiters;
+    if (next) {
+      this.#waiters.delete(next);
+      next.resolve();
+    } else {
+      this.#free++;
+    }
+  }
+}

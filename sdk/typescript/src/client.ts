@@ -1,0 +1,97 @@
+import { Config } from "./config.js";
+import { Core } from "./core.js";
+import { Group, Service } from "./discovery.js";
+import { Election } from "./election.js";
+import { KeyValueStore } from "./kv.js";
+import { LockManager } from "./locks.js";
+import { Barrier, Counter, Latch, RateLimiter, type LatchOptions, type RateLimiterOptions } from "./primitives.js";
+import { Queue, type QueueOptions } from "./queue.js";
+import { Semaphore, type SemaphoreOptions } from "./semaphore.js";
+import { resolveSettings, type ClientOptions } from "./settings.js";
+
+/** The features of one member and its cluster. */
+export interface Capabilities {
+  version: string;
+  features: string[];
+  /** HTTP paths of the calls that the member serves. */
+  paths: string[];
+  /** Shortest TTL of a session, in milliseconds. */
+  minTtl: number;
+  maxRequestBytes: number;
+}
+
+/** A client of a Baton cluster. A process needs only one. It connects on first use, and does not keep an idle process alive. */
+export class Client implements AsyncDisposable {
+  readonly locks: LockManager;
+  readonly kv: KeyValueStore;
+  readonly #core: Core;
+
+  constructor(options: ClientOptions = {}) {
+    this.#core = new Core(resolveSettings(options));
+    this.locks = new LockManager(this.#core);
+    this.kv = new KeyValueStore(this.#core);
+  }
+
+  semaphore(name: string, options: SemaphoreOptions = {}): Semaphore {
+    return new Semaphore(this.#core, name, options);
+  }
+
+  election(name: string): Election {
+    return new Election(this.#core, name);
+  }
+
+  /** Returns a queue whose payloads are JSON values, unless `encoding` says otherwise. `T` is not checked at run time. */
+  queue(name: string, options: { encoding: "text" }): Queue<string>;
+  queue(name: string, options: { encoding: "bytes" }): Queue<Uint8Array>;
+  queue<T = unknown>(name: string, options?: QueueOptions): Queue<T>;
+  queue<T>(name: string, options: QueueOptions = {}): Queue<T> {
+    return new Queue(this.#core, name, options);
+  }
+
+  counter(name: string): Counter {
+    return new Counter(this.#core, name);
+  }
+
+  barrier(name: string): Barrier {
+    return new Barrier(this.#core, name);
+  }
+
+  latch(name: string, options: LatchOptions = {}): Latch {
+    return new Latch(this.#core, name, options);
+  }
+
+  rateLimiter(name: string, options: RateLimiterOptions): RateLimiter {
+    return new RateLimiter(this.#core, name, options);
+  }
+
+  service(name: string): Service {
+    return new Service(this.#core, name);
+  }
+
+  group(name: string): Group {
+    return new Group(this.#core, name);
+  }
+
+  config(prefix: string): Config {
+    return new Config(this.#core, prefix);
+  }
+
+  async capabilities(): Promise<Capabilities> {
+    type Response = Partial<Capabilities> & { min_ttl_ms?: number; max_request_bytes?: string };
+    const response = await this.#core.transport.call<Response>("/v1/capabilities", {});
+    const { version = "", features = [], paths = [], min_ttl_ms: minTtl = 0 } = response;
+    return { version, features, paths, minTtl, maxRequestBytes: Number(response.max_request_bytes ?? 0) };
+  }
+
+  /**
+   * Stops the workers and candidates and waits for their work, marks the remaining holds as lost, and closes the session. Watches
+   * end, and other pending calls reject with `Closed`. Idempotent. From a job handler or `Election.run` callback, only begins the closing.
+   */
+  close(): Promise<void> {
+    return this.#core.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

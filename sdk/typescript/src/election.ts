@@ -1,0 +1,136 @@
+import { isAborted, onAbort, sleep, type Signals } from "./async.js";
+import { WAIT_RULES, type Core, type SignalOptions, type WaitOptions } from "./core.js";
+import { isPermanent, Lost, messageOf } from "./errors.js";
+import { acquire, type Grant, type Request } from "./grant.js";
+import { enclosing, Hold, runUnder } from "./hold.js";
+import { RETRY_PAUSE } from "./session.js";
+import * as validate from "./validate.js";
+import { int64, type Place } from "./wire.js";
+
+/** The leader of an election. */
+export interface Leader {
+  /** The value that the leader proclaims. */
+  value: string;
+  /** A later leader has a higher token. */
+  token: bigint;
+  /** Label of the leader's session. */
+  label: string;
+}
+
+/** One term as the leader. */
+export class Leadership extends Hold {
+  /** Gives up the leadership. Same as `release`. */
+  resign(): Promise<void> {
+    return this.release();
+  }
+}
+
+type Callback<T> = (leadership: Leadership) => T | PromiseLike<T>;
+
+/** A leader election. Candidates lead in FIFO order. */
+export class Election {
+  readonly name: string;
+  readonly #core: Core;
+
+  /** @internal */
+  constructor(core: Core, name: string) {
+    validate.nonEmpty(name, "election name");
+    this.name = name;
+    this.#core = core;
+  }
+
+  /** Waits to become the leader for one term, for `await using` or an explicit `resign`. */
+  campaign(value: string, options?: WaitOptions): Promise<Leadership>;
+  /** Runs `callback` as the leader, and then resigns. Rejects with `Lost` if the leadership was lost meanwhile. */
+  campaign<T>(value: string, callback: Callback<T>): Promise<T>;
+  campaign<T>(value: string, options: WaitOptions, callback: Callback<T>): Promise<T>;
+  async campaign<T>(value: string, second: WaitOptions | Callback<T> = {}, third?: Callback<T>): Promise<Leadership | T> {
+    const [options, callback] = typeof second === "function" ? [{}, second] : [second, third];
+    validate.text(value, "value");
+    validate.options<WaitOptions>(options, WAIT_RULES);
+    if (callback !== undefined) validate.callable(callback, "callback");
+    const { timeout = Infinity, signal }: WaitOptions = options;
+    const grant = await this.#acquire(value, { timeout, signals: [signal], enclosing: callback ? enclosing() : [] });
+    const leadership = new Leadership(this.#core, grant);
+    return callback ? runUnder(grant, leadership, callback) : leadership;
+  }
+
+  /**
+   * Runs `callback` whenever this client leads, and campaigns again after a loss, once the callback has settled. Settles like the
+   * callback if that ends while the client still leads. Aborting `signal` or closing the client aborts the leadership's signal, waits
+   * for the callback, resigns and resolves.
+   */
+  async run(value: string, callback: Callback<unknown>, options: SignalOptions = {}): Promise<void> {
+    validate.text(value, "value");
+    validate.callable(callback, "callback");
+    validate.options(options, { signal: validate.signal });
+    this.#core.closing.throwIfAborted();
+    await this.#core.track({}, () => this.#run(value, callback, [options.signal, this.#core.closing]));
+  }
+
+  /** Returns the current leader, or null if there is none. */
+  async leader(): Promise<Leader | null> {
+    const { places } = await this.#core.transport.call<{ places?: Place[] }>("/v1/line", { election: this.name });
+    return toLeader(places?.find((place) => place.holds));
+  }
+
+  /** Yields the leader, or null while there is none: at once and after changes. May skip leaders, but never goes back. */
+  async *observe(options: SignalOptions = {}): AsyncGenerator<Leader | null, void> {
+    validate.options(options, { signal: validate.signal });
+    let revision = 0n;
+    let last: Leader | null | undefined;
+    const body = { election: this.name };
+    for await (const response of this.#core.watch<{ leader?: Place; revision?: string }>("/v1/election/observe", body, options)) {
+      if (int64(response.revision) < revision) continue;
+      revision = int64(response.revision);
+      const leader = toLeader(response.leader);
+      if (last !== undefined && leader?.token === last?.token && leader?.value === last?.value) continue;
+      last = leader;
+      yield leader && { ...leader };
+    }
+  }
+
+  #acquire(value: string, request: Request): Promise<Grant> {
+    return acquire(this.#core, { kind: "election", name: this.name, fields: { value } }, request);
+  }
+
+  async #run(value: string, callback: Callback<unknown>, signals: Signals): Promise<void> {
+    while (!isAborted(signals)) {
+      let grant: Grant;
+      try {
+        grant = await this.#acquire(value, { timeout: Infinity, signals, outlastsOutage: true });
+      } catch (error) {
+        if (isAborted(signals)) return;
+        if (isPermanent(error)) throw error;
+        this.#warn("cannot campaign", error);
+        await sleep(RETRY_PAUSE, signals);
+        continue;
+      }
+      if (await this.#lead(grant, callback, signals)) return;
+    }
+  }
+
+  /** Leads for one term, and returns whether the callback finished its work. */
+  async #lead(grant: Grant, callback: Callback<unknown>, signals: Signals): Promise<boolean> {
+    const unsubscribe = onAbort(signals, () => grant.lose(new Lost("RELEASED", "the candidate is stopping")));
+    try {
+      await runUnder(grant, new Leadership(this.#core, grant), callback);
+      return true;
+    } catch (error) {
+      if (isAborted(signals)) return true;
+      if (!grant.wasLost) throw error;
+      this.#warn("lost the leadership", error);
+      return false;
+    } finally {
+      unsubscribe();
+    }
+  }
+
+  #warn(problem: string, error: unknown): void {
+    this.#core.settings.warn(`election ${validate.show(this.name)}: ${problem}, campaigning again: ${messageOf(error)}`);
+  }
+}
+
+function toLeader(place: Place | undefined): Leader | null {
+  return place ? { value: place.value ?? "", token: int64(place.fencing_token), label: place.label ?? "" } : null;
+}

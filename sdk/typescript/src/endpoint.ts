@@ -1,0 +1,241 @@
+// The connections to one member, and single HTTP exchanges. Retries and failover are in transport.ts.
+
+import { readFileSync } from "node:fs";
+import * as http from "node:http";
+import * as https from "node:https";
+import { createSecureContext, type SecureContext } from "node:tls";
+
+import { after, onAbort, type Cleanup, type Signals } from "./async.js";
+import { now } from "./clock.js";
+import { Invalid, messageOf } from "./errors.js";
+import type { TlsSettings } from "./settings.js";
+import { isObject, show } from "./validate.js";
+
+/** Maximum number of concurrent short calls, and of idle connections to a member. */
+export const POOL_SIZE = 16;
+
+/** Reasons for the errors of a release that sends only gRPC codes. */
+const REASONS_BY_CODE = new Map([
+  [3, "INVALID_ARGUMENT"],
+  [4, "OUTCOME_UNKNOWN"],
+  [7, "PERMISSION_DENIED"],
+  [12, "UNSUPPORTED"],
+  [14, "OUTCOME_UNKNOWN"],
+  [16, "UNAUTHENTICATED"],
+]);
+
+/** An error that a member sent. */
+export class Refusal extends Error {
+  constructor(
+    readonly reason: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/** An exchange that ended without a response from a member. */
+export class Failure extends Error {
+  constructor(
+    /** `stale` means that the peer had closed the idle connection. */
+    readonly kind: "broken" | "timeout" | "stale",
+    readonly mayBeSent: boolean,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export interface Request {
+  path: string;
+  body: string;
+  headers: Record<string, string>;
+  isRenewal: boolean;
+  dialTimeout: number;
+  responseTimeout: number;
+  /** Limits both timeouts, on the clock of `now`. */
+  deadline: number;
+  /** Break the exchange off. */
+  signals: Signals;
+}
+
+export class Endpoint {
+  /** Description of the latest failure, until a call succeeds. */
+  lastFailure: string | undefined;
+  readonly #tls: TlsSettings | undefined;
+  readonly #agent: http.Agent;
+  readonly #renewalAgent: http.Agent;
+  #context: SecureContext | undefined;
+
+  constructor(
+    readonly url: URL,
+    tls: TlsSettings,
+  ) {
+    this.#tls = url.protocol === "https:" ? tls : undefined;
+    const Agent = this.#tls ? https.Agent : http.Agent;
+    this.#agent = new Agent({ keepAlive: true, noDelay: true, maxFreeSockets: POOL_SIZE });
+    this.#renewalAgent = new Agent({ keepAlive: true, noDelay: true });
+  }
+
+  send(request: Request): Exchange {
+    const options = {
+      method: "POST",
+      path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
+      agent: request.isRenewal ? this.#renewalAgent : this.#agent,
+      headers: { ...request.headers, "Content-Type": "application/json" },
+    };
+    if (!this.#tls) return new Exchange(http.request(this.url, options), request, "connect");
+    this.#context ??= loadContext(this.#tls);
+    const secure = { ...options, secureContext: this.#context, rejectUnauthorized: !this.#tls.skipVerify };
+    return new Exchange(https.request(this.url, secure), request, "secureConnect");
+  }
+
+  /** Drops the idle connections after a failure, and rereads the TLS files in case they were rotated. */
+  reset(): void {
+    this.#context = undefined;
+    const idle = [this.#agent, this.#renewalAgent].flatMap((agent) => Object.values(agent.freeSockets).flat());
+    for (const socket of idle) socket?.destroy();
+  }
+
+  close(): void {
+    this.#agent.destroy();
+    this.#renewalAgent.destroy();
+  }
+}
+
+function loadContext(tls: TlsSettings): SecureContext {
+  const read = (field: "cacert" | "cert" | "key"): Buffer | undefined => {
+    const path = tls[field];
+    if (path === undefined) return undefined;
+    try {
+      const pem = readFileSync(path);
+      if (!pem.includes("-----BEGIN")) throw new Error("must be a PEM file");
+      return pem;
+    } catch (cause) {
+      throw new Invalid(`invalid ${field} ${show(path)}: ${messageOf(cause)}`, { cause });
+    }
+  };
+  const files = { ca: read("cacert"), cert: read("cert"), key: read("key") };
+  try {
+    return createSecureContext(files);
+  } catch (cause) {
+    throw new Invalid(`invalid cert ${show(tls.cert)} or key ${show(tls.key)}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+/** One request and its response. The methods throw only `Refusal` and `Failure`. Call `close` when done. */
+export class Exchange {
+  readonly #outgoing: http.ClientRequest;
+  readonly #path: string;
+  readonly #response: Promise<http.IncomingMessage>;
+  readonly #unsubscribe: Cleanup;
+  #cancelTimer: Cleanup | undefined;
+  #failure: Failure | undefined;
+  #isConnected = false;
+  #incoming: http.IncomingMessage | undefined;
+
+  constructor(outgoing: http.ClientRequest, request: Request, connectEvent: string) {
+    this.#outgoing = outgoing;
+    this.#path = request.path;
+    this.#response = new Promise((resolve, reject) => {
+      outgoing.on("response", (incoming) => resolve((this.#incoming = incoming.setEncoding("utf8"))));
+      outgoing.on("error", reject).on("close", () => reject(new Error("the connection was closed")));
+    });
+    const limit = (ms: number): number => Math.min(ms, request.deadline - now());
+    const onConnected = (): void => {
+      this.#isConnected = true;
+      this.#expect("response", limit(request.responseTimeout));
+    };
+    this.#expect("connection", limit(request.dialTimeout));
+    outgoing.on("socket", (socket) => {
+      socket.unref();
+      if (outgoing.reusedSocket) onConnected();
+      else socket.once(connectEvent, onConnected);
+    });
+    outgoing.end(request.body);
+    this.#unsubscribe = onAbort(request.signals, () => this.#fail("broken", "the call was cancelled"));
+  }
+
+  /** Returns the response of a unary call. */
+  async message(): Promise<object> {
+    try {
+      return await this.#whole(await this.#response);
+    } catch (error) {
+      throw this.#classify(error);
+    }
+  }
+
+  /** Yields the responses of a stream, and throws at its end. Time that the consumer takes does not count as silence. */
+  async *messages(silenceTimeout: number): AsyncGenerator<object, never> {
+    try {
+      const incoming = await this.#response;
+      if (incoming.statusCode !== 200) await this.#whole(incoming);
+      let partial = "";
+      for await (const chunk of incoming as AsyncIterable<string>) {
+        const lines = chunk.split("\n");
+        lines[0] = partial + (lines[0] ?? "");
+        partial = lines.pop() ?? "";
+        for (const line of lines.filter((line) => line.trim() !== "")) {
+          const message = parse(line);
+          if (!isObject(message?.result)) throw refusalIn(message) ?? new Error("the stream is not Baton's JSON");
+          this.#cancelTimer?.();
+          yield message.result;
+          this.#expect("keepalive", silenceTimeout);
+        }
+      }
+      throw refusalIn(parse(partial)) ?? new Error("the stream ended");
+    } catch (error) {
+      throw this.#classify(error);
+    }
+  }
+
+  close(): void {
+    this.#unsubscribe();
+    this.#cancelTimer?.();
+    if (!this.#incoming?.readableEnded) this.#outgoing.destroy();
+  }
+
+  async #whole(incoming: http.IncomingMessage): Promise<object> {
+    let body = "";
+    for await (const chunk of incoming as AsyncIterable<string>) body += chunk;
+    const message = parse(body);
+    if (incoming.statusCode === 200 && message) return message;
+    const details = isObject(message?.error) ? message.error : message;
+    if (incoming.statusCode === 404 && this.#path.startsWith("/v1/") && details?.reason === undefined) {
+      throw new Refusal("UNSUPPORTED", `${this.#path} is not served; upgrade the member`);
+    }
+    throw refusalIn(message) ?? new Error(`HTTP status ${incoming.statusCode ?? 0} without a Baton response`);
+  }
+
+  #expect(what: string, ms: number): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = after(ms, () => this.#fail("timeout", `no ${what} within ${Math.max(Math.round(ms), 0)} ms`));
+  }
+
+  #fail(kind: Failure["kind"], message: string): void {
+    this.#failure ??= new Failure(kind, this.#isConnected, message);
+    if (!this.#incoming?.readableEnded) this.#outgoing.destroy(this.#failure);
+  }
+
+  #classify(error: unknown): Refusal | Failure {
+    if (error instanceof Refusal) return error;
+    const isStale = this.#outgoing.reusedSocket && !this.#incoming;
+    return this.#failure ?? new Failure(isStale ? "stale" : "broken", this.#isConnected, messageOf(error).trim());
+  }
+}
+
+function parse(text: string): Record<string, unknown> | undefined {
+  try {
+    const value: unknown = JSON.parse(text);
+    return isObject(value) ? value : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function refusalIn(body: Record<string, unknown> | undefined): Refusal | undefined {
+  const { code, message, reason } = (isObject(body?.error) ? body.error : body) ?? {};
+  // A proxy's JSON error may have an HTTP status in `code`.
+  if (typeof code !== "number" || code > 16 || typeof message !== "string") return undefined;
+  return new Refusal(typeof reason === "string" ? reason : (REASONS_BY_CODE.get(code) ?? "INTERNAL"), message);
+}

@@ -1,0 +1,142 @@
+import { inspect } from "node:util";
+
+/** Options of every Baton error. */
+export interface BatonErrorOptions {
+  reason?: string | undefined;
+  cause?: unknown;
+}
+
+/** Base class of the errors that the SDK throws. */
+export class BatonError extends Error {
+  override readonly name: string = "BatonError";
+  /** The server's machine-readable reason, such as `QUEUE_FULL`. Undefined if the client raised the error. */
+  readonly reason: string | undefined;
+
+  constructor(message: string, options: BatonErrorOptions = {}) {
+    super(message, "cause" in options ? { cause: options.cause } : undefined);
+    this.reason = options.reason;
+  }
+}
+
+/** The resource was not available immediately, or within the timeout. */
+export class Busy extends BatonError {
+  override readonly name = "Busy";
+}
+
+/** Machine-readable cause of a loss. A newer server may send other codes. */
+export type LostCode =
+  | "CODE_UNSPECIFIED"
+  | "SESSION_EXPIRED"
+  | "RENEWAL_FAILED"
+  | "RELEASED"
+  | "REPLACED"
+  | "TIME_LIMIT"
+  | "PERMISSION_DENIED"
+  | "JOB_REMOVED"
+  | "CLAIM_ENDED";
+
+/** A hold or a job's claim has ended. Stop any work that relies on it. */
+export class Lost extends BatonError {
+  override readonly name = "Lost";
+  readonly code: LostCode;
+
+  constructor(code: LostCode, message: string, options?: BatonErrorOptions) {
+    super(message, options);
+    this.code = code;
+  }
+}
+
+/** Waiting would deadlock. The message describes the cycle. */
+export class Deadlock extends BatonError {
+  override readonly name = "Deadlock";
+}
+
+/** The credentials are wrong or missing, or the user lacks a permission. */
+export class Denied extends BatonError {
+  override readonly name = "Denied";
+}
+
+/** No endpoint served the call, which had no effect. The message names each endpoint with its last failure. */
+export class Unavailable extends BatonError {
+  override readonly name = "Unavailable";
+}
+
+/** A write may or may not have taken effect. */
+export class OutcomeUnknown extends BatonError {
+  override readonly name = "OutcomeUnknown";
+}
+
+/** The cluster runs a release that lacks the feature. */
+export class Unsupported extends BatonError {
+  override readonly name = "Unsupported";
+}
+
+/** An argument, option or environment variable is invalid. */
+export class Invalid extends BatonError {
+  override readonly name = "Invalid";
+}
+
+/** The job or other object does not exist. */
+export class NotFound extends BatonError {
+  override readonly name = "NotFound";
+}
+
+/** The request conflicts with the stored state, such as a semaphore's limit or a latch's count. */
+export class Conflict extends BatonError {
+  override readonly name = "Conflict";
+}
+
+/** A quota or the store's size limit would be exceeded. */
+export class QuotaExceeded extends BatonError {
+  override readonly name = "QuotaExceeded";
+}
+
+/** The queue's capacity would be exceeded. */
+export class QueueFull extends BatonError {
+  override readonly name = "QueueFull";
+}
+
+/** The client is closed. */
+export class Closed extends BatonError {
+  override readonly name = "Closed";
+}
+
+const CLASSES = new Map<string, typeof BatonError>([
+  ["INVALID_ARGUMENT", Invalid],
+  ["NOT_FOUND", NotFound],
+  ["CONFLICT", Conflict],
+  ["BUSY", Busy],
+  ["DEADLOCK", Deadlock],
+  ["UNAUTHENTICATED", Denied],
+  ["AUTH_FAILED", Denied],
+  ["PERMISSION_DENIED", Denied],
+  ["QUOTA_EXCEEDED", QuotaExceeded],
+  ["QUEUE_FULL", QueueFull],
+  ["UNSUPPORTED", Unsupported],
+]);
+
+/** Converts a server error that is not retried. */
+export function serverError(reason: string, message: string, isWrite: boolean): BatonError {
+  if (reason === "SESSION_EXPIRED") return new Lost("SESSION_EXPIRED", message, { reason });
+  if (reason === "NOT_HELD") return new Lost("RELEASED", message, { reason });
+  const hadEffect = reason === "ALREADY_APPLIED" || reason === "PARTLY_APPLIED";
+  const Class = CLASSES.get(reason) ?? (isWrite && !hadEffect ? OutcomeUnknown : BatonError);
+  return new Class(message, { reason });
+}
+
+/** Whether `error` is a server error with this reason. */
+export function hasReason(error: unknown, reason: string): error is BatonError {
+  return error instanceof BatonError && error.reason === reason;
+}
+
+/** Whether repeating the call cannot succeed until the program or the cluster is reconfigured. */
+export function isPermanent(error: unknown): error is BatonError {
+  return [Invalid, Denied, Unsupported, Closed].some((Class) => error instanceof Class);
+}
+
+/** Returns the message of any thrown value. */
+export function messageOf(error: unknown): string {
+  if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join(", ");
+  if (error instanceof Error) return error.message;
+  return typeof error === "string" ? error : inspect(error);
+}

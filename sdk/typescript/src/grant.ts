@@ -1,0 +1,206 @@
+// The protocol of one hold: joining the wait queue, waiting, and releasing.
+
+import { Deferred, foreground, keepAlive, race, throwIfAborted, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { now } from "./clock.js";
+import type { Core } from "./core.js";
+import { Busy, Conflict, Deadlock, hasReason, Lost, Unavailable } from "./errors.js";
+import type { Session, TrackedHold } from "./session.js";
+import { ATTEMPT_TIMEOUT } from "./transport.js";
+import { show } from "./validate.js";
+import { int64, toLost, type HoldStatus } from "./wire.js";
+
+/** A short timeout limits the wait for the resource, but leaves time to fail over and to leave the wait queue. */
+const EXCHANGE_TIMEOUT_MIN = 2 * ATTEMPT_TIMEOUT;
+
+const ACQUIRE_PATH = "/v1/session/acquire";
+
+export interface Resource {
+  kind: "lock" | "election" | "semaphore" | "service" | "group";
+  name: string;
+  /** Other fields of `AcquireRequest`. */
+  fields: { instance?: object | undefined; [field: string]: unknown };
+}
+
+export interface Request {
+  /** 0 tries once. */
+  timeout: number;
+  signals: Signals;
+  /** The enclosing holds, innermost first. */
+  enclosing?: readonly Grant[];
+  /** Whether to wait for an unreachable cluster until `timeout`, as a request does once it has been queued. */
+  outlastsOutage?: boolean;
+}
+
+/** A hold in one session, from its request to its release. */
+export class Grant implements TrackedHold {
+  readonly id: bigint;
+  readonly lost = new AbortController();
+  readonly releaseRequested = new AbortController();
+  token = 0n;
+  /** Base64, as on the wire. */
+  key = "";
+  isDraining = false;
+  /** Resolves when the wait is over, with the error that ended it if any. */
+  readonly decided = new Deferred<Error | undefined>();
+  /** Called when an operator drains the registered instance. */
+  onDrain: (() => void) | undefined;
+  #lost: Lost | undefined;
+  #released: Promise<Lost | undefined> | undefined;
+  #letExit: Cleanup | undefined;
+  #hasStreamedStatus = false;
+
+  constructor(
+    readonly session: Session,
+    readonly resource: Resource,
+  ) {
+    this.id = session.addHold(this);
+  }
+
+  get wasLost(): boolean {
+    return this.#lost !== undefined;
+  }
+
+  update(status: HoldStatus, isStreamed: boolean): void {
+    if (this.#lost || this.#released) return;
+    if (status.state === "LOST") {
+      const loss = toLost(status.lost);
+      if (loss.code === "SESSION_EXPIRED") this.session.end(loss);
+      return this.lose(loss);
+    }
+    if (status.release_requested) this.releaseRequested.abort(status.release_requested.reason ?? "");
+    if (status.state === "HELD") {
+      this.token = int64(status.fencing_token);
+      this.key = status.key ?? "";
+      // The response to `Acquire` may be older than an event that has overtaken it.
+      if (isStreamed || !this.#hasStreamedStatus) this.isDraining = status.draining ?? false;
+      this.#hasStreamedStatus ||= isStreamed;
+      if (this.isDraining) this.onDrain?.();
+      this.#letExit ??= keepAlive();
+      this.decided.resolve(undefined);
+    } else if (status.exceeds_limit) {
+      this.decided.resolve(new Conflict(`${describe(this.resource)} now has a lower limit than the requested permits`));
+    }
+  }
+
+  lose(error: Lost): void {
+    if (this.#lost || this.#released) return;
+    this.#lost = error;
+    this.#letExit?.();
+    this.decided.resolve(error);
+    this.lost.abort(error);
+  }
+
+  /** Reads the clock, and returns the reason why the hold is unsafe, if it is. */
+  loss(): Lost | undefined {
+    this.session.isAlive();
+    return this.#lost ?? (this.#released && new Lost("RELEASED", `${describe(this.resource)} was released`));
+  }
+
+  check(): void {
+    const loss = this.loss();
+    if (loss) throw loss;
+  }
+
+  /** Releases the hold, and returns its loss if it was lost at any time. Never rejects. */
+  release(timeout: number): Promise<Lost | undefined> {
+    if (this.#released) return this.#released.then(() => undefined);
+    this.session.isAlive();
+    this.#letExit?.();
+    return (this.#released = this.session.releaseHold(this.id, timeout).then((reported) => (this.#lost ??= reported)));
+  }
+}
+
+export function describe({ kind, name }: Pick<Resource, "kind" | "name">): string {
+  return `${kind} ${show(name)}`;
+}
+
+/** Acquires a resource. Whatever it throws, it leaves nothing in the wait queue. */
+export async function acquire(core: Core, resource: Resource, request: Request): Promise<Grant> {
+  const deadline = now() + request.timeout;
+  let outlastsOutage = request.outlastsOutage ?? false;
+  for (;;) {
+    const grant = await joinInOrder(core, resource, { ...request, outlastsOutage }, deadline);
+    try {
+      const outcome = await foreground(race(grant.decided.promise, request.signals, deadline - now()));
+      throwIfAborted(request.signals);
+      if (outcome === TIMED_OUT) throw busy(resource, request);
+      if (outcome) throw outcome;
+      grant.check();
+      return grant;
+    } catch (error) {
+      await grant.release(EXCHANGE_TIMEOUT_MIN);
+      if (error !== grant.session.ended.reason) throw error;
+    }
+    if (request.timeout > 0 && now() >= deadline) throw busy(resource, request);
+    outlastsOutage = true;
+  }
+}
+
+function busy(resource: Resource, { timeout }: Request): Busy {
+  return new Busy(`${describe(resource)} is busy${timeout > 0 ? ` after ${timeout} ms` : ""}`);
+}
+
+/**
+ * Sends this client's requests for one resource one after the other, so that they enter the wait queue in the order of the calls,
+ * as Web Locks requires. Mutual exclusion is still up to the server.
+ */
+async function joinInOrder(core: Core, resource: Resource, request: Request, deadline: number): Promise<Grant> {
+  const key = describe(resource);
+  const previous = core.joining.get(key);
+  const turn = new Deferred();
+  const done = Promise.all([previous, turn.promise]).then(() => {
+    if (core.joining.get(key) === done) core.joining.delete(key);
+  });
+  core.joining.set(key, done);
+  const { commandTimeout } = core.settings;
+  const budget = (): number => {
+    if (request.timeout === 0) return commandTimeout;
+    return Math.min(Math.max(deadline - now(), EXCHANGE_TIMEOUT_MIN), request.outlastsOutage ? Infinity : commandTimeout);
+  };
+  try {
+    let joinBy = now() + budget();
+    if (previous) {
+      // Waiting behind requests that succeed is no outage, so it does not count against the call timeout.
+      while ((await race(previous, request.signals, budget())) === TIMED_OUT) {
+        if (core.transport.isFailing()) throw core.transport.unavailable(ACQUIRE_PATH);
+        if (request.timeout > 0 && now() >= deadline) throw busy(resource, request);
+      }
+      if (!core.transport.isFailing()) joinBy = now() + budget();
+    }
+    return await join(core, resource, request, joinBy);
+  } finally {
+    turn.resolve();
+  }
+}
+
+/** Joins the wait queue, or acquires the resource if it is free. */
+async function join(core: Core, resource: Resource, request: Request, deadline: number): Promise<Grant> {
+  for (;;) {
+    throwIfAborted(request.signals);
+    const session = await core.sessions.current(request.signals, deadline - now());
+    const grant = new Grant(session, resource);
+    const body = {
+      session: session.id,
+      id: grant.id,
+      [resource.kind]: resource.name,
+      no_wait: request.timeout === 0 || undefined,
+      parent: request.enclosing?.find((outer) => outer.session === session && !outer.loss())?.id,
+      ...resource.fields,
+    };
+    try {
+      const options = { timeout: deadline - now(), signals: [...request.signals, session.ended] };
+      grant.update(await core.transport.call<HoldStatus>(ACQUIRE_PATH, body, options), false);
+      return grant;
+    } catch (error) {
+      if (hasReason(error, "BUSY") || hasReason(error, "STALE_HOLD_ID")) {
+        session.removeHold(grant.id);
+        if (error instanceof Busy) throw error;
+        continue;
+      }
+      session.endIfExpired(error);
+      await grant.release(error instanceof Unavailable ? 0 : EXCHANGE_TIMEOUT_MIN);
+      if (error instanceof Deadlock && request.timeout === 0) throw busy(resource, request);
+      if (!(error instanceof Lost) || session.isAlive()) throw error;
+    }
+  }
+}

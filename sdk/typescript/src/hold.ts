@@ -1,0 +1,126 @@
+// A hold as the application sees it, and the scope of a callback that runs under one.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import type { Core } from "./core.js";
+import { Invalid, Lost } from "./errors.js";
+import { describe, type Grant } from "./grant.js";
+import { keyField, putFields, type Response, type Value } from "./kv.js";
+import * as validate from "./validate.js";
+import { int64 } from "./wire.js";
+
+/** One operation of a fenced write. */
+export type Write = { put: string; value: Value } | { delete: string };
+
+/** An acquired lock, leadership or set of permits. */
+export class Hold implements AsyncDisposable {
+  /** Name of the lock, election or semaphore. */
+  readonly name: string;
+  /** Fencing token: greater than that of every earlier exclusive holder. */
+  readonly token: bigint;
+  /** Aborts with `Lost` when the hold is lost. A release does not abort it. */
+  readonly signal: AbortSignal;
+  /** Aborts when another client asks for a release, with that client's reason. The request is advisory. */
+  readonly releaseRequested: AbortSignal;
+  readonly #core: Core;
+  readonly #grant: Grant;
+
+  /** @internal */
+  constructor(core: Core, grant: Grant) {
+    this.#core = core;
+    this.#grant = grant;
+    this.name = grant.resource.name;
+    this.token = grant.token;
+    this.signal = grant.lost.signal;
+    this.releaseRequested = grant.releaseRequested.signal;
+  }
+
+  /** Throws `Lost` unless the hold is still safe. Reads the clock, so it also fails right after the event loop was blocked. */
+  check(): void {
+    this.#grant.check();
+  }
+
+  /** Sets a key if the hold still exists, and otherwise rejects with `Lost`. Returns the revision of the write. */
+  put(key: string, value: Value): Promise<bigint> {
+    return this.write([{ put: key, value }]);
+  }
+
+  /** Deletes a key if the hold still exists, and otherwise rejects with `Lost`. Returns the revision of the write. */
+  delete(key: string): Promise<bigint> {
+    return this.write([{ delete: key }]);
+  }
+
+  /** Applies several writes atomically if the hold still exists, and otherwise rejects with `Lost`. Returns their revision. */
+  async write(writes: readonly Write[]): Promise<bigint> {
+    validate.listOf(validate.rule("{ put, value } or { delete }", validate.isObject))(writes, "writes");
+    const success = writes.map((write) => this.#operation(write));
+    this.check();
+    const body = { compare: [{ key: this.#grant.key, target: "CREATE", create_revision: this.token }], success };
+    const response = await this.#core.transport.write<Response>("/v3/kv/txn", body, { fencingToken: this.token });
+    if (response.succeeded) return int64(response.header?.revision);
+    const lost = new Lost("RELEASED", `the fenced write was refused: ${describe(this.#grant.resource)} is no longer held`);
+    this.#grant.lose(lost);
+    throw lost;
+  }
+
+  /** Changes the value that other clients see for this holder, such as a leader's address. */
+  async proclaim(value: string): Promise<void> {
+    validate.text(value, "value");
+    this.check();
+    await this.#core.transport.write("/v1/proclaim", { [this.#grant.resource.kind]: this.name, fencing_token: this.token, value });
+  }
+
+  /** Releases the hold, and then rejects with `Lost` if it was lost at any time. Further calls do nothing. */
+  async release(): Promise<void> {
+    const loss = await this.#grant.release(this.#core.settings.commandTimeout);
+    if (loss) throw loss;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  #operation(write: Write): object {
+    if ("delete" in write) {
+      validate.options(write, { delete: validate.nonEmpty });
+      return { request_delete_range: keyField(write.delete) };
+    }
+    validate.options(write, { put: validate.nonEmpty, value: validate.content });
+    const fields = putFields(write.put, write.value);
+    if (this.#grant.resource.kind !== "semaphore" && write.put.startsWith(`${this.name}/`)) {
+      const resource = describe(this.#grant.resource);
+      throw new Invalid(
+        `invalid key ${validate.show(write.put)}: it would block the wait queue of ${resource}; use another prefix`,
+      );
+    }
+    return { request_put: fields };
+  }
+}
+
+const scope = new AsyncLocalStorage<readonly Grant[]>();
+
+/**
+ * Runs `callback` outside the enclosing holds. A lock request inside a hold's callback counts as something that the callback waits
+ * for, so requesting the same lock rejects with `Deadlock`. Wrap work that the callback starts but does not await.
+ */
+export function detached<T>(callback: () => T): T {
+  return scope.getStore() ? scope.run([], callback) : callback();
+}
+
+/** @internal Returns the holds whose callbacks enclose the caller, innermost first. */
+export function enclosing(): readonly Grant[] {
+  return scope.getStore()?.filter((grant) => !grant.loss()) ?? [];
+}
+
+/** @internal Runs `callback` under a hold, and releases the hold once the callback has settled. */
+export async function runUnder<H extends Hold, T>(grant: Grant, hold: H, callback: (hold: H) => T | PromiseLike<T>): Promise<T> {
+  let result: T;
+  try {
+    result = await scope.run([grant, ...enclosing()], callback, hold);
+  } catch (error) {
+    await hold.release().catch(() => undefined);
+    throw error;
+  }
+  await hold.release();
+  return result;
+}

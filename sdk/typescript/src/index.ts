@@ -1,0 +1,43 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+
+export { Client, type Capabilities } from "./client.js";
+export type { Config, ConfigSnapshot, LiveConfig, LoadOptions } from "./config.js";
+export type { SignalOptions, WaitOptions } from "./core.js";
+export type {
+  Group,
+  Instance,
+  InstanceChanges,
+  InstanceStatus,
+  Member,
+  RegisterOptions,
+  Registration,
+  Service,
+} from "./discovery.js";
+export type { Election, Leader, Leadership } from "./election.js";
+export {
+  BatonError,
+  Busy,
+  Closed,
+  Conflict,
+  Deadlock,
+  Denied,
+  Invalid,
+  Lost,
+  NotFound,
+  OutcomeUnknown,
+  QueueFull,
+  QuotaExceeded,
+  Unavailable,
+  Unsupported,
+  type LostCode,
+} from "./errors.js";
+export { detached, type Hold, type Write } from "./hold.js";
+export { JobFailed, type Encoding, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
+export type { KeyValue, KeyValueStore, Value } from "./kv.js";
+export type { LockOptions, Lock, LockInfo, LockManager, LockMode, LockSnapshot } from "./locks.js";
+export type { Membership } from "./membership.js";
+export type { Barrier, Counter, Latch, LatchOptions, RateLimiter, RateLimiterOptions, RateOptions } from "./primitives.js";
+export type { NewJob, Pushed, PushOptions, Queue, QueueOptions, QueuePolicy, QueuePolicyChanges, QueueStats } from "./queue.js";
+export type { PermitOptions, Semaphore, SemaphoreOptions } from "./semaphore.js";
+export type { ClientOptions, Logger } from "./settings.js";
+export type { Handler, Worker, WorkerOptions } from "./worker.js";

@@ -1,0 +1,191 @@
+// Jobs as handlers and operators see them.
+
+import { after, type Cleanup } from "./async.js";
+import { Stopwatch } from "./clock.js";
+import { Invalid, Lost, messageOf } from "./errors.js";
+import type { Value } from "./kv.js";
+import type { Session, TrackedClaim } from "./session.js";
+import * as validate from "./validate.js";
+import * as wire from "./wire.js";
+
+/** How a queue converts payloads: any JSON value, a string, or a `Uint8Array`. */
+export type Encoding = "json" | "text" | "bytes";
+
+/** @internal */
+export function encodePayload(payload: unknown, encoding: Encoding): wire.Content {
+  if (encoding === "json") return { text: toJson(payload) };
+  (encoding === "text" ? validate.text : validate.content)(payload, "payload");
+  return wire.toContent(payload as Value);
+}
+
+function toJson(payload: unknown): string {
+  try {
+    if (payload instanceof Uint8Array) throw new Error('use the encoding "bytes" for binary data');
+    const json = JSON.stringify(payload) as string | undefined;
+    if (json === undefined) throw new Error("must be a JSON value");
+    return json;
+  } catch (cause) {
+    throw new Invalid(`invalid payload ${validate.show(payload)}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+/** A job in any state. */
+export class JobInfo<T> {
+  readonly id: string;
+  /** Number of this attempt, starting at 1. For a dead job, the number of attempts made. */
+  readonly attempt: number;
+  /** Reason for the last failure, or empty. */
+  readonly lastError: string;
+  /** Ordering group, or empty. */
+  readonly group: string;
+  /** Deduplication key, or empty. */
+  readonly key: string;
+  /** When the job was pushed, if its producer recorded that. */
+  readonly enqueuedAt: Date | undefined;
+  /** The payload as it is stored. */
+  readonly bytes: Uint8Array;
+  readonly #encoding: Encoding;
+  #decoded: { payload: T } | undefined;
+
+  /** @internal */
+  constructor(job: wire.Job, encoding: Encoding) {
+    this.id = job.id ?? "";
+    this.attempt = job.attempt ?? 0;
+    this.lastError = job.last_error ?? "";
+    this.group = job.group ?? "";
+    this.key = job.key ?? "";
+    this.enqueuedAt = job.enqueued_ms ? new Date(Number(job.enqueued_ms)) : undefined;
+    this.bytes = job.data === undefined ? Buffer.from(job.text ?? "") : Buffer.from(job.data, "base64");
+    this.#encoding = encoding;
+  }
+
+  /** The decoded payload. Throws `Invalid` if it does not match the queue's encoding. */
+  get payload(): T {
+    return (this.#decoded ??= { payload: this.#decode() as T }).payload;
+  }
+
+  #decode(): unknown {
+    if (this.#encoding === "bytes") return this.bytes;
+    try {
+      const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(this.bytes);
+      return this.#encoding === "json" ? JSON.parse(text) : text;
+    } catch (cause) {
+      throw new Invalid(`the payload of job ${this.id} does not have the encoding "${this.#encoding}": ${messageOf(cause)}`, {
+        cause,
+      });
+    }
+  }
+}
+
+/** @internal A claim on a job, until its handler has returned. */
+export class Claim implements TrackedClaim {
+  readonly id: string;
+  readonly token: bigint;
+  /** Tells the handler to stop: on a loss, or after the grace period of a stopping worker. */
+  readonly stop = new AbortController();
+  readonly results: object[] = [];
+  readonly #age = new Stopwatch();
+  readonly #timeLimit: number;
+  readonly #cancelTimer: Cleanup;
+  #lost: Lost | undefined;
+  #isFinished = false;
+
+  constructor(
+    readonly session: Session,
+    readonly queue: string,
+    job: wire.Job,
+    timeLimit: number,
+  ) {
+    this.id = job.id ?? "";
+    this.token = wire.int64(job.fencing_token);
+    this.#timeLimit = timeLimit;
+    this.#cancelTimer = after(timeLimit, () => this.#exceedTimeLimit());
+    session.addClaim(this);
+  }
+
+  lose(error: Lost): void {
+    if (this.#lost || this.#isFinished) return;
+    this.#lost = error;
+    this.stop.abort(error);
+  }
+
+  /** Reads the clock, and returns the reason why the claim is unsafe, if it is. */
+  loss(): Lost | undefined {
+    if (this.session.isAlive() && this.#age.elapsed() >= this.#timeLimit) this.#exceedTimeLimit();
+    return this.#lost ?? (this.#isFinished ? new Lost("CLAIM_ENDED", `the handler of job ${this.id} has returned`) : undefined);
+  }
+
+  /** Asks the handler to give up. The claim stays valid, so the handler may still finish the job. */
+  dismiss(): void {
+    this.stop.abort(new Lost("CLAIM_ENDED", "the worker is stopping"));
+  }
+
+  /** Records that the handler has returned, and returns the loss if there was one. */
+  finish(): Lost | undefined {
+    const loss = this.loss();
+    this.#isFinished = true;
+    this.#cancelTimer();
+    return loss;
+  }
+
+  #exceedTimeLimit(): void {
+    this.lose(new Lost("TIME_LIMIT", `job ${this.id} exceeded its time limit of ${this.#timeLimit} ms`));
+  }
+}
+
+/** A claimed job. Delivery is at least once. */
+export class Job<T> extends JobInfo<T> {
+  /** Fencing token of the claim. */
+  readonly token: bigint;
+  /** Aborts with `Lost` after a loss, the time limit, or a stopping worker's grace period. Throw to give up. */
+  readonly signal: AbortSignal;
+  readonly #claim: Claim;
+
+  /** @internal */
+  constructor(job: wire.Job, encoding: Encoding, claim: Claim) {
+    super(job, encoding);
+    this.token = claim.token;
+    this.signal = claim.stop.signal;
+    this.#claim = claim;
+  }
+
+  /** Throws `Lost` if the handler should stop. Reads the clock. */
+  check(): void {
+    const loss = this.#claim.loss();
+    if (loss) throw loss;
+    this.signal.throwIfAborted();
+  }
+
+  /** Sets a key atomically with the acknowledgement. Nothing is written if the job fails or its claim is lost. */
+  setResult(key: string, value: Value): void {
+    validate.nonEmpty(key, "key");
+    validate.content(value, "value");
+    this.#claim.results.push({ key, ...wire.toContent(value) });
+  }
+}
+
+export interface JobFailedOptions {
+  /** Moves the job to the dead-letter queue without another attempt. */
+  permanent?: boolean | undefined;
+  /** Delay before the next attempt in milliseconds, instead of the queue's backoff. */
+  retryIn?: number | undefined;
+  cause?: unknown;
+}
+
+/** Thrown by a handler to choose how its job fails. Any other error retries the job after the queue's backoff. */
+export class JobFailed extends Error {
+  override readonly name = "JobFailed";
+  readonly permanent: boolean;
+  readonly retryIn: number | undefined;
+
+  constructor(message: string, options: JobFailedOptions = {}) {
+    validate.options(options, {
+      permanent: validate.flag,
+      retryIn: validate.millis(0, Number.MAX_SAFE_INTEGER),
+      cause: () => undefined,
+    });
+    super(message, options);
+    this.permanent = options.permanent ?? false;
+    this.retryIn = options.retryIn;
+  }
+}

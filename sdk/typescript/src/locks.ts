@@ -1,0 +1,151 @@
+// Locks, in the form of the Web Locks API.
+
+import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import { Busy } from "./errors.js";
+import { acquire, describe, type Grant, type Resource } from "./grant.js";
+import { enclosing, Hold, runUnder } from "./hold.js";
+import * as validate from "./validate.js";
+import { int64, type Place } from "./wire.js";
+
+export type LockMode = "exclusive" | "shared";
+
+export interface LockOptions extends WaitOptions {
+  /** Shared holders exclude only exclusive ones, as in a read-write lock. Default: `exclusive`. */
+  mode?: LockMode | undefined;
+  /** Gives null instead of waiting. Cannot be combined with `signal` or `timeout`. */
+  ifAvailable?: boolean | undefined;
+  /** Other locks to acquire together with this one, all or none. */
+  also?: readonly string[] | undefined;
+  /** Text that other clients see for this holder or waiter. */
+  value?: string | undefined;
+  /** Only false is supported, because the former holder could not be stopped in time. */
+  steal?: false | undefined;
+}
+
+type Waiting = LockOptions & { ifAvailable?: false | undefined };
+
+/** A holder of a lock, or a waiter. */
+export interface LockInfo {
+  name: string;
+  mode: LockMode;
+  /** The session, as a decimal string. */
+  clientId: string;
+  token: bigint;
+  /** Label of the session, such as its host, PID and program. */
+  label: string;
+  value: string;
+}
+
+export interface LockSnapshot {
+  held: LockInfo[];
+  /** In the order in which the waiters will acquire the lock. */
+  pending: LockInfo[];
+}
+
+/** An acquired lock. */
+export class Lock extends Hold {
+  readonly mode: LockMode;
+
+  /** @internal */
+  constructor(core: Core, grant: Grant, mode: LockMode = "exclusive") {
+    super(core, grant);
+    this.mode = mode;
+  }
+}
+
+type Callback<L, T> = (lock: L) => T | PromiseLike<T>;
+
+/** Cluster-wide locks. They are FIFO and not reentrant. */
+export class LockManager {
+  readonly #core: Core;
+
+  /** @internal */
+  constructor(core: Core) {
+    this.#core = core;
+  }
+
+  /**
+   * Runs `callback` under the lock, releases the lock once the callback has settled, and returns the callback's result. Rejects with
+   * `Lost` if the lock was lost meanwhile. `signal` and `timeout` apply only to the wait.
+   */
+  request<T>(name: string, callback: Callback<Lock, T>): Promise<T>;
+  request<T>(name: string, options: Waiting, callback: Callback<Lock, T>): Promise<T>;
+  request<T>(name: string, options: LockOptions, callback: Callback<Lock | null, T>): Promise<T>;
+  async request<T>(name: string, ...rest: unknown[]): Promise<T> {
+    const [options = {}, callback] = (rest.length < 2 ? [{}, ...rest] : rest) as [LockOptions?, Callback<Lock | null, T>?];
+    if (typeof callback !== "function") throw new TypeError(`invalid callback ${validate.show(callback)}: must be a function`);
+    validate.nonEmpty(name, "lock name");
+    if (name.startsWith("-")) throw notSupported(`invalid lock name ${validate.show(name)}: Web Locks reserves the prefix "-"`);
+    const grant = await this.#acquire(name, options, enclosing());
+    return grant ? runUnder(grant, new Lock(this.#core, grant, options.mode), callback) : callback(null);
+  }
+
+  /** Acquires the lock, for `await using` or an explicit `release`. Deadlock detection treats the hold as independent of others. */
+  acquire(name: string, options?: Waiting): Promise<Lock>;
+  acquire(name: string, options: LockOptions): Promise<Lock | null>;
+  async acquire(name: string, options: LockOptions = {}): Promise<Lock | null> {
+    validate.nonEmpty(name, "lock name");
+    const grant = await this.#acquire(name, options, []);
+    return grant && new Lock(this.#core, grant, options.mode);
+  }
+
+  /** Lists the holders and waiters of one lock, including this client's earlier requests. */
+  async query(name: string): Promise<LockSnapshot> {
+    validate.nonEmpty(name, "lock name");
+    if (!this.#core.transport.isFailing()) await this.#core.joining.get(describe({ kind: "lock", name }));
+    const { places = [] } = await this.#core.transport.call<{ places?: Place[] }>("/v1/line", { lock: name });
+    const toInfo = (place: Place): LockInfo => ({
+      name,
+      mode: place.read ? "shared" : "exclusive",
+      clientId: place.session ?? "0",
+      token: int64(place.fencing_token),
+      label: place.label ?? "",
+      value: place.value ?? "",
+    });
+    return { held: places.filter((p) => p.holds).map(toInfo), pending: places.filter((p) => !p.holds).map(toInfo) };
+  }
+
+  async #acquire(name: string, options: LockOptions, enclosing: readonly Grant[]): Promise<Grant | null> {
+    checkOptions(options);
+    const { mode, also, value, ifAvailable, signal, timeout = ifAvailable ? 0 : Infinity } = options;
+    const resource: Resource = { kind: "lock", name, fields: { read: mode === "shared" || undefined, also, value } };
+    try {
+      return await acquire(this.#core, resource, { timeout, signals: [signal], enclosing });
+    } catch (error) {
+      if (ifAvailable && error instanceof Busy) return null;
+      throw error;
+    }
+  }
+}
+
+function notSupported(message: string): DOMException {
+  return new DOMException(message, "NotSupportedError");
+}
+
+/** Web Locks reports a value of the wrong type as `TypeError`. */
+function asTypeError(rule: validate.Rule): validate.Rule {
+  return (value, field) => {
+    try {
+      rule(value, field);
+    } catch (cause) {
+      throw new TypeError((cause as Error).message, { cause });
+    }
+  };
+}
+
+function checkOptions(options: LockOptions): void {
+  validate.options(options, {
+    mode: asTypeError(validate.oneOf("exclusive", "shared")),
+    ifAvailable: asTypeError(validate.flag),
+    signal: asTypeError(WAIT_RULES.signal),
+    timeout: WAIT_RULES.timeout,
+    also: validate.listOf(validate.nonEmpty),
+    value: validate.text,
+    steal: (steal) => {
+      if (steal !== false) throw notSupported("steal is not supported: an operator can use `batonctl lock release`");
+    },
+  });
+  if (options.ifAvailable && (options.signal !== undefined || options.timeout !== undefined)) {
+    throw notSupported("ifAvailable cannot be combined with signal or timeout");
+  }
+}

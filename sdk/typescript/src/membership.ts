@@ -1,0 +1,126 @@
+// A registration that renews itself after a session loss. Services and groups share it.
+
+import { isAborted, keepAlive, onAbort, sleep, type Cleanup } from "./async.js";
+import type { Core } from "./core.js";
+import { isPermanent, Lost, messageOf } from "./errors.js";
+import { acquire, describe, type Grant } from "./grant.js";
+import { RETRY_PAUSE } from "./session.js";
+
+/** A registration with a service or a group. It registers again after a session loss, and keeps the process alive. */
+export class Membership implements AsyncDisposable {
+  readonly #core: Core;
+  readonly #ended = new AbortController();
+  readonly #released = new AbortController();
+  readonly #drainRequested = new AbortController();
+  readonly #letExit: Cleanup = keepAlive();
+  readonly #unsubscribe: Cleanup;
+  #grant: Grant;
+  /** Whether a failed update may have replaced `#grant`. */
+  #mayBeReplacedBySelf = false;
+  /** Changes run one at a time. */
+  #lastChange: Promise<unknown> = Promise.resolve();
+
+  /** @internal */
+  constructor(core: Core, grant: Grant) {
+    this.#core = core;
+    this.#grant = grant;
+    this.#unsubscribe = onAbort([core.transport.closed], (reason) => this.#end(reason));
+    this.#adopt(grant);
+  }
+
+  /** Fencing token of the current registration. It changes with each update and each new session. */
+  get token(): bigint {
+    return this.#grant.token;
+  }
+
+  /** Aborts when the registration ends for good: another one has replaced it, access was denied, or the client was closed. */
+  get signal(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** Throws `Lost` unless the registration is currently in place. */
+  check(): void {
+    this.#grant.check();
+  }
+
+  /** Removes the registration. Further calls do nothing. */
+  async release(): Promise<void> {
+    this.#released.abort(new Lost("RELEASED", `${describe(this.#grant.resource)} was released`));
+    this.#unsubscribe();
+    this.#letExit();
+    await this.#change(() => this.#grant.release(this.#core.settings.commandTimeout));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  /** @internal */
+  protected get isDraining(): boolean {
+    return this.#grant.isDraining;
+  }
+
+  /** @internal */
+  protected get drainSignal(): AbortSignal {
+    return this.#drainRequested.signal;
+  }
+
+  /** @internal Replaces the registration without a gap, with these changes to the instance. */
+  protected replace(changes: object): Promise<void> {
+    return this.#change(async () => {
+      try {
+        await this.#register(changes, false);
+      } catch (error) {
+        this.#mayBeReplacedBySelf = true;
+        throw error;
+      }
+    });
+  }
+
+  #change<T>(change: () => Promise<T>): Promise<T> {
+    const result = this.#lastChange.then(change);
+    this.#lastChange = result.catch(() => undefined);
+    return result;
+  }
+
+  async #register(changes: object, outlastsOutage: boolean): Promise<void> {
+    const old = this.#grant;
+    // The server carries a drain over only from a registration that still exists.
+    const drain = old.isDraining && old.loss() ? { status: "DRAINING" } : {};
+    const { instance, ...others } = old.resource.fields;
+    const resource = { ...old.resource, fields: { ...others, instance: instance && { ...instance, ...drain, ...changes } } };
+    const signals = [this.#released.signal, this.signal];
+    this.#adopt(await acquire(this.#core, resource, { timeout: Infinity, signals, outlastsOutage }));
+    this.#mayBeReplacedBySelf = false;
+    await old.release(this.#core.settings.commandTimeout);
+  }
+
+  #adopt(grant: Grant): void {
+    this.#grant = grant;
+    grant.onDrain = () => this.#drainRequested.abort();
+    if (grant.isDraining) grant.onDrain();
+    onAbort([grant.lost.signal], (loss) => void this.#change(() => this.#restore(grant, loss as Lost)));
+  }
+
+  async #restore(lost: Grant, loss: Lost): Promise<void> {
+    const signals = [this.#released.signal, this.signal];
+    if (lost !== this.#grant) return;
+    if (loss.code === "REPLACED" && !this.#mayBeReplacedBySelf) this.#end(loss);
+    await lost.release(this.#core.settings.commandTimeout);
+    while (lost === this.#grant && !isAborted(signals)) {
+      try {
+        await this.#register({}, true);
+      } catch (error) {
+        if (isPermanent(error)) this.#end(error);
+        else if (!isAborted(signals))
+          this.#core.settings.warn(`cannot register with ${describe(lost.resource)}: ${messageOf(error)}`);
+        await sleep(RETRY_PAUSE, signals);
+      }
+    }
+  }
+
+  #end(reason: unknown): void {
+    this.#letExit();
+    this.#ended.abort(reason);
+  }
+}

@@ -1,0 +1,62 @@
+import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import { acquire, type Grant } from "./grant.js";
+import { enclosing, Hold, runUnder } from "./hold.js";
+import * as validate from "./validate.js";
+
+export interface SemaphoreOptions {
+  /** Total number of permits. Applies only if the semaphore has no limit yet; see `setLimit`. Default: 1. */
+  limit?: number | undefined;
+}
+
+export interface PermitOptions extends WaitOptions {
+  /** Number of permits to acquire at once. Default: 1. */
+  permits?: number | undefined;
+  /** Text that other clients see for this holder or waiter. */
+  value?: string | undefined;
+}
+
+type Callback<T> = (hold: Hold) => T | PromiseLike<T>;
+
+/** A cluster-wide FIFO semaphore. */
+export class Semaphore {
+  readonly name: string;
+  readonly #core: Core;
+  readonly #limit: number | undefined;
+
+  /** @internal */
+  constructor(core: Core, name: string, options: SemaphoreOptions) {
+    validate.nonEmpty(name, "semaphore name");
+    validate.options(options, { limit: validate.integer(1) });
+    this.name = name;
+    this.#core = core;
+    this.#limit = options.limit;
+  }
+
+  /** Runs `callback` with the permits, and then releases them. Rejects with `Lost` if they were lost meanwhile. */
+  request<T>(callback: Callback<T>): Promise<T>;
+  request<T>(options: PermitOptions, callback: Callback<T>): Promise<T>;
+  async request<T>(...args: [Callback<T>] | [PermitOptions, Callback<T>]): Promise<T> {
+    const [options, callback] = args.length === 1 ? [{}, args[0]] : args;
+    validate.callable(callback, "callback");
+    const grant = await this.#acquire(options, enclosing());
+    return runUnder(grant, new Hold(this.#core, grant), callback);
+  }
+
+  /** Acquires permits, for `await using` or an explicit `release`. */
+  async acquire(options: PermitOptions = {}): Promise<Hold> {
+    return new Hold(this.#core, await this.#acquire(options, []));
+  }
+
+  /** Sets the total number of permits. Lowering it does not revoke permits that are held. */
+  async setLimit(limit: number): Promise<void> {
+    validate.integer(1)(limit, "limit");
+    await this.#core.transport.write("/v1/semaphore/limit", { semaphore: this.name, limit });
+  }
+
+  #acquire(options: PermitOptions, enclosing: readonly Grant[]): Promise<Grant> {
+    validate.options(options, { ...WAIT_RULES, permits: validate.integer(1), value: validate.text });
+    const { permits, value, signal, timeout = Infinity } = options;
+    const fields = { permits, value, limit: this.#limit };
+    return acquire(this.#core, { kind: "semaphore", name: this.name, fields }, { timeout, signals: [signal], enclosing });
+  }
+}

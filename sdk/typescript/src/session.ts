@@ -1,0 +1,313 @@
+// The client's session: renewal, the deadline, and the news of its holds and claims.
+
+import { after, foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { Stopwatch } from "./clock.js";
+import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
+import type { Settings } from "./settings.js";
+import { ATTEMPT_TIMEOUT, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
+import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
+
+/** Timers stop while the system is suspended, so the deadline is checked at least this often. */
+const DEADLINE_CHECK_INTERVAL = 1000;
+/** Pause after an error that the transport does not retry. */
+export const RETRY_PAUSE = 500;
+const OPEN_PATH = "/v1/session/open";
+
+/** Work that relies on the session: a hold, a wait or a claimed job. */
+export interface Dependent {
+  lose(error: Lost): void;
+}
+
+export interface TrackedHold extends Dependent {
+  update(status: HoldStatus, isStreamed: boolean): void;
+}
+
+export interface TrackedClaim extends Dependent {
+  readonly queue: string;
+  readonly id: string;
+  readonly token: bigint;
+}
+
+interface WatchResponse {
+  holds?: HoldStatus[];
+  claims?: { revision?: string; jobs?: { queue?: string; id?: string; fencing_token?: string }[] };
+}
+
+function claimKey(queue: string | undefined, id: string | undefined, token: bigint): string {
+  return [queue, id, token].join("/");
+}
+
+export class Session {
+  readonly #transport: Transport;
+  readonly #warn: Settings["warn"];
+  readonly #ttl: number;
+  readonly #onClosed: () => void;
+  readonly #ended = new AbortController();
+  readonly #holds = new Map<bigint, TrackedHold>();
+  readonly #claims = new Map<string, TrackedClaim>();
+  readonly #polls = new Set<Promise<void>>();
+  readonly #undelivered = new Set<bigint>();
+  #lastHoldId = 0n;
+  /** The deadline is `safeMs` after `sent` was started. */
+  #lease: { sent: Stopwatch; safeMs: number };
+  #cancelTimer: Cleanup | undefined;
+  #closing: Promise<void> | undefined;
+  #returningStrays: Promise<void> | undefined;
+
+  constructor(
+    readonly id: bigint,
+    lease: { sent: Stopwatch; safeMs: number; ttl: number },
+    transport: Transport,
+    settings: Settings,
+    onClosed: () => void,
+  ) {
+    this.#transport = transport;
+    this.#warn = settings.warn;
+    this.#ttl = lease.ttl;
+    this.#lease = lease;
+    this.#onClosed = onClosed;
+    this.#watchDeadline();
+    void this.#renew();
+    void this.#watch();
+  }
+
+  /** Aborts with `Lost` when the session ends. */
+  get ended(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** Reads the clock, and ends the session if its deadline has passed. */
+  isAlive(): boolean {
+    if (!this.ended.aborted && this.#remaining() <= 0) {
+      const message = `session ${this.id} was not renewed in time: the cluster was unreachable or the event loop was blocked`;
+      this.end(new Lost("RENEWAL_FAILED", message));
+    }
+    return !this.ended.aborted;
+  }
+
+  /** Stops renewing, and tells all holds and claims. The server's session is closed once their work has returned. */
+  end(error: Lost): void {
+    if (this.ended.aborted) return;
+    this.#cancelTimer?.();
+    this.#ended.abort(error);
+    for (const dependent of [...this.#holds.values(), ...this.#claims.values()]) dependent.lose(error);
+    this.#closeIfUnused();
+  }
+
+  /** Ends the session if `error` says that it has expired on the server. */
+  endIfExpired(error: unknown): void {
+    if (error instanceof Lost && hasReason(error, "SESSION_EXPIRED")) this.end(error);
+  }
+
+  /** Registers a hold under a new ID. */
+  addHold(hold: TrackedHold): bigint {
+    this.#holds.set(++this.#lastHoldId, hold);
+    return this.#lastHoldId;
+  }
+
+  /** Forgets a hold that the server does not have. */
+  removeHold(id: bigint): void {
+    this.#holds.delete(id);
+    this.#closeIfUnused();
+  }
+
+  /**
+   * Ends a hold, and returns its loss if the server reports one. Never rejects: a release that is not delivered within `timeout` is
+   * retried in the background, because the hold would otherwise last as long as the session.
+   */
+  async releaseHold(id: bigint, timeout: number): Promise<Lost | undefined> {
+    this.removeHold(id);
+    if (!this.isAlive()) {
+      // The server may still have the session, and other work may delay its closing.
+      if (!this.#closing) this.#sendRelease(id, { isBackground: true }).catch(() => undefined);
+      return undefined;
+    }
+    try {
+      const { lost } = await this.#sendRelease(id, { timeout, signals: [this.ended] });
+      return lost && toLost(lost);
+    } catch (error) {
+      this.endIfExpired(error);
+      if (error instanceof Lost && error.code === "SESSION_EXPIRED" && error.reason !== undefined) return error;
+      if (this.#undelivered.add(id).size === 1) void this.#deliverReleases();
+      return undefined;
+    }
+  }
+
+  /** Notes that claims may be unknown until `poll` has settled. */
+  trackPoll(poll: Promise<void>): Promise<void> {
+    this.#polls.add(poll);
+    return poll.finally(() => this.#polls.delete(poll));
+  }
+
+  addClaim(claim: TrackedClaim): void {
+    this.#claims.set(claimKey(claim.queue, claim.id, claim.token), claim);
+    if (!this.isAlive()) claim.lose(this.ended.reason as Lost);
+  }
+
+  removeClaim(claim: TrackedClaim): void {
+    this.#claims.delete(claimKey(claim.queue, claim.id, claim.token));
+    this.#closeIfUnused();
+  }
+
+  /** Closes the session on the server, which releases everything. Never rejects, since the session expires anyway. */
+  close(): Promise<void> {
+    const options = { isBackground: true, isUrgent: true, timeout: Math.min(this.#ttl, 3 * ATTEMPT_TIMEOUT) };
+    return (this.#closing ??= this.#transport
+      .call("/v1/session/close", { session: this.id }, options)
+      .then(this.#onClosed, this.#onClosed));
+  }
+
+  #closeIfUnused(): void {
+    if (this.ended.aborted && this.#holds.size + this.#claims.size === 0) void this.close();
+  }
+
+  #remaining(): number {
+    return this.#lease.safeMs - this.#lease.sent.elapsed();
+  }
+
+  #watchDeadline(): void {
+    this.#cancelTimer = after(Math.min(this.#remaining(), DEADLINE_CHECK_INTERVAL), () => {
+      if (this.isAlive()) this.#watchDeadline();
+    });
+  }
+
+  async #renew(): Promise<void> {
+    let sent = this.#lease.sent;
+    const options = {
+      timeout: Infinity,
+      signals: [this.ended],
+      renewalTimeout: Math.min(this.#ttl / 5, ATTEMPT_TIMEOUT),
+      isBackground: true,
+      onSend: () => (sent = new Stopwatch()),
+    };
+    await this.#repeat("renew", async () => {
+      await sleep(this.#ttl / 3 - sent.elapsed(), [this.ended]);
+      if (!this.isAlive()) return;
+      const response = await this.#transport.call<{ safe_ms?: number }>("/v1/session/renew", { session: this.id }, options);
+      const safeMs = response.safe_ms ?? 0;
+      if (this.isAlive() && safeMs - sent.elapsed() > this.#remaining()) this.#lease = { sent, safeMs };
+    });
+  }
+
+  async #watch(): Promise<void> {
+    const options = {
+      timeout: Infinity,
+      signals: [this.ended],
+      keepaliveInterval: Math.min(this.#ttl / 3, KEEPALIVE_INTERVAL),
+      isBackground: true,
+    };
+    await this.#repeat("watch", async () => {
+      for await (const news of this.#transport.stream<WatchResponse>("/v1/session/watch", { session: this.id }, options)) {
+        for (const status of news.holds ?? []) this.#holds.get(int64(status.id))?.update(status, true);
+        if (news.claims) this.#checkClaims(news.claims);
+      }
+    });
+  }
+
+  #checkClaims({ revision, jobs = [] }: NonNullable<WatchResponse["claims"]>): void {
+    const listed = new Map(jobs.map((job) => [claimKey(job.queue, job.id, int64(job.fencing_token)), job]));
+    for (const [key, claim] of this.#claims) {
+      if (claim.token <= int64(revision) && !listed.has(key)) {
+        claim.lose(new Lost("JOB_REMOVED", `job ${claim.id} was cancelled, or another client ended its claim`));
+      }
+    }
+    const unknown = [...listed].filter(([key]) => !this.#claims.has(key));
+    if (unknown.length > 0)
+      this.#returningStrays ??= this.#returnStrays(unknown).finally(() => (this.#returningStrays = undefined));
+  }
+
+  /** Returns jobs that no worker knows of. A frozen member can serve an old attempt of a poll after its retry was answered. */
+  async #returnStrays(unknown: [string, object][]): Promise<void> {
+    await Promise.allSettled(this.#polls);
+    for (const [key, job] of unknown) {
+      if (this.#claims.has(key)) continue;
+      // The usual error is that the job was finished meanwhile. After any other, the next keepalive lists the job again.
+      await this.#transport.call("/v1/queue/return", job, { signals: [this.ended], isBackground: true }).catch(() => undefined);
+    }
+  }
+
+  #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {
+    return this.#transport.call("/v1/session/release", { session: this.id, id }, options);
+  }
+
+  async #deliverReleases(): Promise<void> {
+    // A Set's iterator also visits what is added meanwhile, including an ID that is moved to the end.
+    for (const id of this.#undelivered) {
+      if (!this.isAlive()) return;
+      try {
+        await this.#sendRelease(id, { timeout: Infinity, signals: [this.ended], isBackground: true });
+        this.#undelivered.delete(id);
+      } catch (error) {
+        await this.#pauseAfter("release a hold of", error);
+        this.#undelivered.delete(id);
+        this.#undelivered.add(id);
+      }
+    }
+  }
+
+  async #repeat(action: string, step: () => Promise<void>): Promise<void> {
+    while (this.isAlive()) await step().catch((error: unknown) => this.#pauseAfter(action, error));
+  }
+
+  async #pauseAfter(action: string, error: unknown): Promise<void> {
+    this.endIfExpired(error);
+    if (!this.isAlive()) return;
+    this.#warn(`cannot ${action} session ${this.id}, retrying: ${messageOf(error)}`);
+    await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [this.ended]);
+  }
+}
+
+/** Opens a session on first use, and a new one after it has ended. */
+export class Sessions {
+  readonly #transport: Transport;
+  readonly #settings: Settings;
+  readonly #closed = new AbortController();
+  /** The current session, and those that have ended but are not closed yet. */
+  readonly #unclosed = new Set<Session>();
+  #current: Session | undefined;
+  #opening: Promise<void> | undefined;
+
+  constructor(transport: Transport, settings: Settings) {
+    this.#transport = transport;
+    this.#settings = settings;
+  }
+
+  /** Returns a live session, or throws `Unavailable`. */
+  async current(signals: Signals, timeout: number): Promise<Session> {
+    const waited = new Stopwatch();
+    for (;;) {
+      this.#closed.signal.throwIfAborted();
+      if (this.#current?.isAlive()) return this.#current;
+      this.#opening ??= this.#open().finally(() => (this.#opening = undefined));
+      const opened = race(this.#opening, [...signals, this.#closed.signal], timeout - waited.elapsed());
+      try {
+        if ((await foreground(opened)) === TIMED_OUT) throw this.#transport.unavailable(OPEN_PATH);
+      } catch (error) {
+        if (!(error instanceof Unavailable) || waited.elapsed() >= timeout) throw error;
+      }
+    }
+  }
+
+  /** Marks all holds as lost, and closes the sessions on the server. */
+  async close(): Promise<void> {
+    this.#closed.abort(new Closed("the client is closed"));
+    this.#current?.end(new Lost("SESSION_EXPIRED", "the client was closed"));
+    await foreground(Promise.all([...this.#unclosed].map((session) => session.close())));
+  }
+
+  async #open(): Promise<void> {
+    let sent = new Stopwatch();
+    const response = await this.#transport.call<{ session?: string; ttl_ms?: number; safe_ms?: number }>(
+      OPEN_PATH,
+      { ttl_ms: this.#settings.ttl, label: this.#settings.label },
+      { signals: [this.#closed.signal], isBackground: true, isUrgent: true, onSend: () => (sent = new Stopwatch()) },
+    );
+    this.#closed.signal.throwIfAborted();
+    const { session: id, ttl_ms: ttl, safe_ms: safeMs } = response;
+    if (!id || !ttl || !safeMs) throw new BatonError(`the response to ${OPEN_PATH} lacks session, ttl_ms or safe_ms`);
+    const onClosed = (): void => void this.#unclosed.delete(session);
+    const session = new Session(int64(id), { sent, safeMs, ttl }, this.#transport, this.#settings, onClosed);
+    this.#unclosed.add(session);
+    this.#current = session;
+  }
+}

@@ -1,0 +1,323 @@
+// Calls and streams with failover, retries and login.
+
+import { randomUUID } from "node:crypto";
+import { debuglog } from "node:util";
+
+import { foreground, race, sleep, Slots, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
+import { now } from "./clock.js";
+import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange } from "./endpoint.js";
+import { Closed, hasReason, OutcomeUnknown, serverError, Unavailable } from "./errors.js";
+import type { Settings } from "./settings.js";
+import { encode } from "./wire.js";
+
+const debug = debuglog("baton");
+
+/** Timeout of the first attempt at an endpoint. It doubles with each timeout there, so that a slow cluster still succeeds. */
+export const ATTEMPT_TIMEOUT = 1500;
+const ATTEMPT_GROWTH_MAX = 8;
+const BACKOFF_MIN = 25;
+const BACKOFF_MAX = 500;
+/** Interval between the keepalives of a stream, except for a session with a short TTL. */
+export const KEEPALIVE_INTERVAL = 10_000;
+
+export interface CallOptions {
+  /** Time for all attempts. Default: the client's `commandTimeout`, plus `wait`. */
+  timeout?: number;
+  signals?: Signals;
+  /** Makes the call a write, which the cluster deduplicates by this ID. */
+  requestId?: string;
+  fencingToken?: bigint;
+  /** Makes the call a long poll, which the member may hold for this long. */
+  wait?: number;
+  /** Makes the call a renewal, which has its own connection and this timeout for its first attempt. */
+  renewalTimeout?: number;
+  /** Skips the wait for a slot in the pool. */
+  isUrgent?: boolean;
+  /** Lets the process exit during the call. */
+  isBackground?: boolean;
+  /** Runs before each attempt is sent. */
+  onSend?: () => void;
+}
+
+export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground"> {
+  keepaliveInterval?: number;
+}
+
+/** The state of one call across its attempts. */
+class Call {
+  readonly timeouts = new Map<Endpoint, number>();
+  readonly unsupported = new Set<Endpoint>();
+  failures = 0;
+  mayHaveEffect = false;
+  lastReason: string | undefined;
+
+  constructor(
+    readonly path: string,
+    readonly body: string,
+    readonly options: CallOptions,
+    readonly signals: Signals,
+    readonly deadline: number,
+  ) {}
+
+  remaining(): number {
+    return this.deadline - now();
+  }
+}
+
+/** A period during which the client uses one endpoint. Its end breaks off the streams and long polls there. */
+interface Route {
+  endpoint: Endpoint;
+  left: AbortController;
+}
+
+interface Attempt {
+  route: Route;
+  token: string | undefined;
+  exchange: Exchange;
+}
+
+const LOGIN_PATH = "/v3/auth/authenticate";
+
+export class Transport {
+  readonly #settings: Settings;
+  readonly #endpoints: Endpoint[];
+  readonly #slots = new Slots(POOL_SIZE);
+  readonly #closed = new AbortController();
+  #route: Route;
+  /** Undefined until the next login. Empty if none is needed. */
+  #token: string | undefined;
+  #login: Promise<void> | undefined;
+
+  constructor(settings: Settings) {
+    this.#settings = settings;
+    this.#endpoints = settings.endpoints.map((url) => new Endpoint(url, settings.tls));
+    this.#route = this.#routeTo(0);
+    this.#token = settings.credentials ? undefined : (settings.token ?? "");
+  }
+
+  /** Aborts when the transport is closed. */
+  get closed(): AbortSignal {
+    return this.#closed.signal;
+  }
+
+  /** Makes a unary call that is safe to repeat, or a write if `requestId` is set. */
+  call<T extends object>(path: string, body: object, options: CallOptions = {}): Promise<T> {
+    const response = this.#unary(this.#start(path, body, options)) as Promise<T>;
+    return options.isBackground ? response : foreground(response);
+  }
+
+  /** Makes a unary call that takes effect once, however often it is retried. */
+  write<T extends object>(path: string, body: object, options: CallOptions = {}): Promise<T> {
+    return this.call(path, body, { requestId: randomUUID(), ...options });
+  }
+
+  /** Yields a stream's responses, and reopens it whenever it ends. `timeout` applies only until the first response. */
+  async *stream<T extends object>(path: string, body: object, options: StreamOptions = {}): AsyncGenerator<T, never> {
+    const responses = this.#stream(path, body, options);
+    try {
+      for (;;) yield (await (options.isBackground ? responses.next() : foreground(responses.next()))).value as T;
+    } finally {
+      await responses.return(undefined as never);
+    }
+  }
+
+  /** Whether the latest attempt at the current endpoint has failed. */
+  isFailing(): boolean {
+    return this.#route.endpoint.lastFailure !== undefined;
+  }
+
+  /** Describes why no endpoint has served a call. */
+  unavailable(path: string, reason?: string): Unavailable {
+    return new Unavailable(`no endpoint served ${path}: ${this.#failures()}`, { reason });
+  }
+
+  close(): void {
+    this.#closed.abort(new Closed("the client is closed"));
+    for (const endpoint of this.#endpoints) endpoint.close();
+  }
+
+  #start(path: string, body: object, options: CallOptions): Call {
+    const timeout = options.timeout ?? this.#settings.commandTimeout + (options.wait ?? 0);
+    return new Call(path, encode(body), options, [...(options.signals ?? []), this.closed], now() + timeout);
+  }
+
+  async #unary(call: Call): Promise<object> {
+    const { wait, renewalTimeout, isUrgent } = call.options;
+    const isPooled = !wait && renewalTimeout === undefined && !isUrgent;
+    for (;;) {
+      await this.#prepare(call);
+      if (isPooled && !(await this.#slots.take(call.signals, call.remaining()))) throw this.#giveUp(call);
+      let attempt: Attempt | undefined;
+      let failure: unknown;
+      try {
+        attempt = this.#send(call, Boolean(wait), {});
+        const response = await attempt.exchange.message();
+        attempt.route.endpoint.lastFailure = undefined;
+        return response;
+      } catch (error) {
+        if (!attempt) throw error;
+        failure = error;
+      } finally {
+        attempt?.exchange.close();
+        if (isPooled) this.#slots.release();
+      }
+      await this.#recover(call, attempt, failure);
+    }
+  }
+
+  async *#stream(path: string, body: object, options: StreamOptions): AsyncGenerator<object, never> {
+    const silenceTimeout = 2 * (options.keepaliveInterval ?? KEEPALIVE_INTERVAL) + ATTEMPT_TIMEOUT;
+    let call = this.#start(path, body, options);
+    for (;;) {
+      await this.#prepare(call);
+      const attempt = this.#send(call, true, { "Grpc-Metadata-Hasleader": "true" });
+      let isOpen = false;
+      try {
+        for await (const response of attempt.exchange.messages(silenceTimeout)) {
+          throwIfAborted(call.signals);
+          attempt.route.endpoint.lastFailure = undefined;
+          isOpen = true;
+          yield response;
+        }
+      } catch (error) {
+        attempt.exchange.close();
+        if (isOpen) call = this.#start(path, body, { ...options, timeout: Infinity });
+        await this.#recover(call, attempt, error);
+        // Bounds the rate of reconnects if streams end right after their first response.
+        if (isOpen) await sleep(BACKOFF_MIN, call.signals);
+      } finally {
+        attempt.exchange.close();
+      }
+    }
+  }
+
+  /** Logs in if necessary, and throws if the call must not make another attempt. */
+  async #prepare(call: Call): Promise<void> {
+    for (;;) {
+      throwIfAborted(call.signals);
+      if (call.remaining() <= 0) throw this.#giveUp(call);
+      if (this.#token !== undefined || call.path === LOGIN_PATH) return;
+      this.#login ??= this.#logIn().finally(() => (this.#login = undefined));
+      if ((await race(this.#login, call.signals, call.remaining())) === TIMED_OUT) throw this.#giveUp(call);
+    }
+  }
+
+  async #logIn(): Promise<void> {
+    try {
+      const options = { isUrgent: true, isBackground: true };
+      const response = await this.call<{ token?: string }>(LOGIN_PATH, this.#settings.credentials ?? {}, options);
+      this.#token = response.token ?? "";
+    } catch (error) {
+      if (hasReason(error, "AUTH_NOT_ENABLED")) this.#token = "";
+      // Each waiting call decides by its own deadline whether to try again.
+      else if (!(error instanceof Unavailable)) throw error;
+    }
+  }
+
+  #send(call: Call, isLong: boolean, headers: Record<string, string>): Attempt {
+    throwIfAborted(call.signals);
+    const { requestId, fencingToken, renewalTimeout, wait = 0, onSend } = call.options;
+    const route = this.#route;
+    const token = this.#token;
+    if (token) headers.Authorization = token;
+    if (requestId !== undefined) headers["Grpc-Metadata-Baton-Request-Id"] = requestId;
+    if (fencingToken !== undefined) headers["Grpc-Metadata-Baton-Fencing-Token"] = fencingToken.toString();
+    const growthMax = renewalTimeout === undefined ? ATTEMPT_GROWTH_MAX : 2;
+    const growth = Math.min(2 ** (call.timeouts.get(route.endpoint) ?? 0), growthMax);
+    onSend?.();
+    const exchange = route.endpoint.send({
+      path: call.path,
+      body: call.body,
+      headers,
+      isRenewal: renewalTimeout !== undefined,
+      dialTimeout: Math.min(this.#settings.dialTimeout, renewalTimeout ?? Infinity) * growth,
+      responseTimeout: (renewalTimeout ?? ATTEMPT_TIMEOUT) * growth + wait,
+      deadline: call.deadline,
+      signals: isLong ? [...call.signals, route.left.signal] : call.signals,
+    });
+    return { route, token, exchange };
+  }
+
+  /** Handles a failed attempt: throws if the error is final, and otherwise fails over and backs off as needed. */
+  async #recover(call: Call, attempt: Attempt, error: unknown): Promise<void> {
+    throwIfAborted(call.signals);
+    if (error instanceof Refusal) this.#onRefusal(call, attempt, error);
+    else if (error instanceof Failure) this.#onFailure(call, attempt, error);
+    else throw error;
+    debug("%s at %s: %s", call.path, attempt.route.endpoint.url.origin, error.message);
+    if (error instanceof Failure && error.kind === "stale") return;
+    const count = this.#endpoints.length;
+    const round = Math.floor(call.failures++ / count);
+    if (attempt.route !== this.#route && call.failures % count !== 0) return;
+    const backoff = Math.min(BACKOFF_MIN * 2 ** round, BACKOFF_MAX) * (0.5 + Math.random() / 2);
+    await sleep(Math.min(backoff, call.remaining()), call.signals);
+  }
+
+  #onFailure(call: Call, { route }: Attempt, failure: Failure): void {
+    const { endpoint } = route;
+    call.mayHaveEffect ||= failure.mayBeSent;
+    if (failure.kind === "stale") return endpoint.reset();
+    if (failure.kind === "timeout") call.timeouts.set(endpoint, (call.timeouts.get(endpoint) ?? 0) + 1);
+    // Keep the more informative failure if this attempt was merely cut short.
+    if (route.left.signal.aborted || call.remaining() <= 0) endpoint.lastFailure ??= failure.message;
+    else endpoint.lastFailure = failure.message;
+    this.#leave(route);
+  }
+
+  #onRefusal(call: Call, { route, token }: Attempt, { reason, message }: Refusal): void {
+    const final = (): Error => serverError(reason, message, call.options.requestId !== undefined);
+    switch (reason) {
+      case "UNAUTHENTICATED":
+        if (!this.#settings.credentials || call.path === LOGIN_PATH) throw final();
+        if (this.#token === token) this.#token = undefined;
+        break;
+      case "UNSUPPORTED":
+        if (call.unsupported.add(route.endpoint).size === this.#endpoints.length) throw final();
+        this.#leave(route);
+        break;
+      case "OUTCOME_UNKNOWN":
+        call.mayHaveEffect = true;
+        this.#leave(route);
+        break;
+      case "UNAVAILABLE":
+        this.#leave(route);
+        break;
+      case "SUPERSEDED":
+        call.mayHaveEffect = true;
+        break;
+      case "OVERLOADED":
+        break;
+      default:
+        route.endpoint.lastFailure = undefined;
+        throw final();
+    }
+    call.lastReason = reason;
+    route.endpoint.lastFailure = message;
+  }
+
+  /** Moves on to the next endpoint, unless a concurrent call already has. */
+  #leave(route: Route): void {
+    if (route !== this.#route) return;
+    this.#route = this.#routeTo(this.#endpoints.indexOf(route.endpoint) + 1);
+    route.endpoint.reset();
+    route.left.abort();
+  }
+
+  #routeTo(index: number): Route {
+    const endpoint = this.#endpoints[index % this.#endpoints.length];
+    if (!endpoint) throw new RangeError("a client has at least one endpoint");
+    return { endpoint, left: new AbortController() };
+  }
+
+  #giveUp({ path, options, mayHaveEffect, unsupported, lastReason: reason }: Call): Error {
+    if (options.requestId !== undefined && mayHaveEffect) {
+      return new OutcomeUnknown(`${path} may or may not have taken effect: ${this.#failures()}`, { reason });
+    }
+    if (unsupported.size > 0) return serverError("UNSUPPORTED", `no endpoint served ${path}: ${this.#failures()}`, false);
+    return this.unavailable(path, reason);
+  }
+
+  #failures(): string {
+    return this.#endpoints.map(({ url, lastFailure }) => `${url.origin}: ${lastFailure ?? "no response yet"}`).join("; ");
+  }
+}

@@ -1,0 +1,63 @@
+// The JSON form of the messages that several modules share. 64-bit integers are strings, and default values are omitted.
+
+import { Lost, type LostCode } from "./errors.js";
+
+export interface LostMessage {
+  code?: LostCode;
+  reason?: string;
+}
+
+export interface HoldStatus {
+  id?: string;
+  state?: "WAITING" | "HELD" | "LOST";
+  fencing_token?: string;
+  key?: string;
+  lost?: LostMessage;
+  release_requested?: { reason?: string };
+  draining?: boolean;
+  exceeds_limit?: boolean;
+}
+
+export interface Place {
+  fencing_token?: string;
+  session?: string;
+  value?: string;
+  holds?: boolean;
+  read?: boolean;
+  label?: string;
+}
+
+export interface Content {
+  text?: string;
+  data?: string;
+}
+
+export interface Job extends Content {
+  id?: string;
+  fencing_token?: string;
+  attempt?: number;
+  last_error?: string;
+  group?: string;
+  key?: string;
+  enqueued_ms?: string;
+}
+
+export function int64(value: string | undefined): bigint {
+  return BigInt(value ?? 0);
+}
+
+export function base64(value: string | Uint8Array): string {
+  return Buffer.from(value).toString("base64");
+}
+
+export function toContent(value: string | Uint8Array): Content {
+  return typeof value === "string" ? { text: value } : { data: base64(value) };
+}
+
+export function toLost(message: LostMessage = {}): Lost {
+  return new Lost(message.code ?? "CODE_UNSPECIFIED", message.reason ?? "the hold has ended");
+}
+
+export function encode(body: object): string {
+  return JSON.stringify(body, (_, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
+}

@@ -1,0 +1,268 @@
+// A worker: one poller, and a handler call for each claimed job.
+
+import { randomUUID } from "node:crypto";
+
+import { after, Deferred, isAborted, onAbort, race, sleep } from "./async.js";
+import type { Core } from "./core.js";
+import { hasReason, isPermanent, Lost, messageOf, OutcomeUnknown } from "./errors.js";
+import { detached } from "./hold.js";
+import { Claim, Job, JobFailed, type Encoding } from "./job.js";
+import { RETRY_PAUSE, type Session } from "./session.js";
+import * as validate from "./validate.js";
+import type * as wire from "./wire.js";
+
+const NEXT_PATH = "/v1/queue/next";
+const POLL_WAIT = 20_000;
+const BATCH_MAX = 60;
+const DEFAULT_ATTEMPTS = 25;
+const DEFAULT_GRACE = 30_000;
+/** The server truncates a failure reason to this many characters. */
+const REASON_MAX = 1000;
+
+/** Processes a job. Returning acknowledges the job, and throwing fails it. */
+export type Handler<T> = (job: Job<T>) => unknown;
+
+export interface WorkerOptions<T = unknown> {
+  /** Maximum number of concurrent handler calls. Default: 1. */
+  concurrency?: number | undefined;
+  /** Attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25. */
+  attempts?: number | undefined;
+  /** Time in milliseconds after which a job's signal aborts and the attempt fails. Default: that of the queue's policy, or none. */
+  timeLimit?: number | undefined;
+  /** Time in milliseconds that a stopping worker gives its handlers before it aborts their signals. Default: 30 s. */
+  grace?: number | undefined;
+  /** Stops the worker gracefully. */
+  signal?: AbortSignal | undefined;
+  /** Receives the errors of handlers, lost claims and failed polls. Default: the client's logger. */
+  onError?: ((error: unknown, job?: Job<T>) => unknown) | undefined;
+}
+
+interface NextResponse {
+  jobs?: wire.Job[];
+  policy?: { attempts?: number; time_limit_ms?: number };
+}
+
+/** Processes the jobs of a queue until it is stopped. It survives outages and session loss, and keeps the process alive. */
+export class Worker<T = unknown> implements AsyncDisposable {
+  readonly #core: Core;
+  readonly #queue: string;
+  readonly #encoding: Encoding;
+  readonly #handler: Handler<T>;
+  readonly #options: WorkerOptions<T>;
+  readonly #stopping = new AbortController();
+  readonly #graceOver = new AbortController();
+  readonly #graceTimers: (() => void)[] = [];
+  readonly #running = new Set<Promise<void>>();
+  readonly #done: Promise<void>;
+  #slotFreed = new Deferred();
+  #policy: NextResponse["policy"];
+  #isDone = false;
+
+  /** @internal */
+  constructor(core: Core, queue: string, encoding: Encoding, handler: Handler<T>, options: WorkerOptions<T>) {
+    validate.callable(handler, "handler");
+    validate.options(options, {
+      concurrency: validate.integer(1),
+      attempts: validate.integer(1),
+      timeLimit: validate.millis(1),
+      grace: validate.timeout,
+      signal: validate.signal,
+      onError: validate.callable,
+    });
+    core.closing.throwIfAborted();
+    this.#core = core;
+    this.#queue = queue;
+    this.#encoding = encoding;
+    this.#handler = handler;
+    this.#options = { ...options };
+    this.#done = core.track(this, () => detached(() => this.#run()));
+    // The error was reported, so an application that does not await `done` must not crash.
+    this.#done.catch(() => undefined);
+  }
+
+  /** Resolves when the worker has stopped. Rejects if it stopped because of `Denied`, `Invalid` or `Unsupported`. */
+  get done(): Promise<void> {
+    return this.#done;
+  }
+
+  /**
+   * Claims no more jobs, and waits for the handlers. After the grace period their signals abort, and the job of a handler that then
+   * throws returns to the queue without counting an attempt. From a handler, only begins the stop.
+   */
+  async stop(options: Pick<WorkerOptions, "grace"> = {}): Promise<void> {
+    validate.options(options, { grace: validate.timeout });
+    this.#beginStop(options.grace);
+    if (!this.#core.isCalledBy(this)) await this.#done.catch(() => undefined);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  /** Starts the grace period. A later call can only shorten it, by passing `grace`. */
+  #beginStop(grace?: number): void {
+    if (this.#isDone || (this.#stopping.signal.aborted && grace === undefined)) return;
+    this.#stopping.abort();
+    this.#graceTimers.push(after(grace ?? this.#options.grace ?? DEFAULT_GRACE, () => this.#graceOver.abort()));
+  }
+
+  async #run(): Promise<void> {
+    const unsubscribe = onAbort([this.#options.signal, this.#core.closing], () => this.#beginStop());
+    const signals = [this.#stopping.signal];
+    try {
+      while (!isAborted(signals)) {
+        try {
+          await this.#step();
+        } catch (error) {
+          if (error === this.#stopping.signal.reason) break;
+          // The jobs of a lost session report the loss themselves.
+          if (!(error instanceof Lost)) this.#report(error);
+          if (isPermanent(error)) throw error;
+          await sleep(RETRY_PAUSE, signals);
+        }
+      }
+    } finally {
+      unsubscribe();
+      this.#beginStop();
+      await Promise.all(this.#running);
+      this.#isDone = true;
+      this.#graceTimers.forEach((cancel) => cancel());
+    }
+  }
+
+  /** Waits for a free slot, or claims jobs for the free slots. */
+  async #step(): Promise<void> {
+    const signals = [this.#stopping.signal];
+    const free = (this.#options.concurrency ?? 1) - this.#running.size;
+    if (free === 0) {
+      await race((this.#slotFreed = new Deferred()).promise, signals);
+      return;
+    }
+    const session = await this.#core.sessions.current(signals, this.#core.settings.commandTimeout);
+    // The first claim already depends on whether the policy limits the attempts.
+    const body = { queue: this.#queue, session: session.id, client_renews: true, most: 0 };
+    this.#policy ??= (await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals })).policy ?? {};
+    await session.trackPoll(this.#poll(session, Math.min(free, BATCH_MAX)).then((jobs) => this.#start(session, jobs)));
+  }
+
+  #start(session: Session, jobs: wire.Job[]): void {
+    for (const job of jobs) {
+      const running: Promise<void> = this.#process(session, job).finally(() => {
+        this.#running.delete(running);
+        this.#slotFreed.resolve();
+      });
+      this.#running.add(running);
+    }
+  }
+
+  /** Claims jobs. If the poll fails or the worker stops, returns whatever it claimed, since a claim lasts as long as the session. */
+  async #poll(session: Session, most: number): Promise<wire.Job[]> {
+    const requestId = randomUUID();
+    const body = {
+      queue: this.#queue,
+      session: session.id,
+      client_renews: true,
+      most,
+      wait_ms: POLL_WAIT,
+      attempts: this.#attempts(),
+      value: this.#core.settings.label,
+    };
+    let response: NextResponse;
+    try {
+      const options = { requestId, wait: POLL_WAIT, timeout: Infinity, signals: [this.#stopping.signal, session.ended] };
+      response = await this.#core.transport.call(NEXT_PATH, body, options);
+    } catch (error) {
+      session.endIfExpired(error);
+      const abandoned = await this.#deliver(session, NEXT_PATH, { ...body, abandon: true }, requestId).catch(() => undefined);
+      await this.#returnAll(session, abandoned?.jobs);
+      throw error;
+    }
+    this.#policy = response.policy ?? {};
+    if (!this.#stopping.signal.aborted && session.isAlive()) return response.jobs ?? [];
+    await this.#returnAll(session, response.jobs);
+    return [];
+  }
+
+  async #returnAll(session: Session, jobs: wire.Job[] = []): Promise<void> {
+    const bodies = jobs.map(({ id, fencing_token }) => ({ queue: this.#queue, id, fencing_token }));
+    await Promise.allSettled(bodies.map((body) => this.#deliver(session, "/v1/queue/return", body)));
+  }
+
+  #attempts(): number | undefined {
+    return this.#options.attempts ?? (this.#policy?.attempts ? undefined : DEFAULT_ATTEMPTS);
+  }
+
+  /** Runs the handler and commits the outcome. Never rejects. */
+  async #process(session: Session, message: wire.Job): Promise<void> {
+    const claim = new Claim(session, this.#queue, message, this.#options.timeLimit ?? this.#policy?.time_limit_ms ?? Infinity);
+    const job = new Job<T>(message, this.#encoding, claim);
+    const unsubscribe = onAbort([this.#graceOver.signal], () => claim.dismiss());
+    let failure: { error: unknown } | undefined;
+    try {
+      // An earlier handler of the same batch may have blocked the event loop.
+      job.check();
+      await this.#handler(job);
+    } catch (error) {
+      failure = { error };
+    }
+    unsubscribe();
+    try {
+      await this.#settle(claim, job, failure);
+    } catch (error) {
+      this.#report(error, job);
+    } finally {
+      session.removeClaim(claim);
+    }
+  }
+
+  async #settle(claim: Claim, job: Job<T>, failure: { error: unknown } | undefined): Promise<void> {
+    const loss = claim.finish();
+    if (loss && loss.code !== "TIME_LIMIT") throw loss;
+    const body = { queue: claim.queue, id: claim.id, fencing_token: claim.token };
+    const fail = async (error: unknown): Promise<void> => {
+      const chosen = error instanceof JobFailed ? error : undefined;
+      // The round trip through UTF-8 replaces lone surrogates, which the server would reject.
+      const reason = Buffer.from(reasonFor(error).slice(0, 2 * REASON_MAX)).toString();
+      const fields = { reason, attempts: chosen?.permanent ? 1 : this.#attempts(), retry_ms: chosen?.retryIn };
+      await this.#deliver(claim.session, "/v1/queue/fail", { ...body, ...fields });
+    };
+    if (loss ?? (failure && !claim.stop.signal.aborted)) {
+      const error = loss ?? failure?.error;
+      this.#report(error, job);
+      await fail(error);
+    } else if (failure) {
+      await this.#deliver(claim.session, "/v1/queue/return", body);
+    } else {
+      try {
+        await this.#deliver(claim.session, "/v1/queue/acknowledge", { ...body, results: claim.results });
+      } catch (error) {
+        // If only the results were refused, the claim remains, and would last as long as the session.
+        await fail(error).catch(() => undefined);
+        throw hasReason(error, "NOT_HELD") ? new Lost("CLAIM_ENDED", error.message, { reason: error.reason }) : error;
+      }
+    }
+  }
+
+  /** Retries a write for as long as the session lives. */
+  async #deliver(session: Session, path: string, body: object, requestId = randomUUID()): Promise<NextResponse> {
+    for (;;) {
+      try {
+        return await this.#core.transport.call(path, body, { requestId, timeout: Infinity, signals: [session.ended] });
+      } catch (error) {
+        if (!(error instanceof OutcomeUnknown)) throw error;
+        await sleep(RETRY_PAUSE, [session.ended]);
+      }
+    }
+  }
+
+  #report(error: unknown, job?: Job<T>): void {
+    const subject = `queue ${validate.show(this.#queue)}${job ? `, job ${job.id}, attempt ${job.attempt}` : ""}`;
+    const log = (problem: unknown): void => this.#core.settings.warn(`${subject}: ${messageOf(problem)}`);
+    const { onError = log } = this.#options;
+    new Promise((resolve) => resolve(onError(error, job))).catch(log);
+  }
+}
+
+function reasonFor(error: unknown): string {
+  return error instanceof Error && !(error instanceof JobFailed) ? `${error.name}: ${messageOf(error)}` : messageOf(error);
+}
