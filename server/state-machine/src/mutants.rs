@@ -123,6 +123,16 @@ mutants! {
     /// A resumed session is reported as renewed but is not. A worker that needs more time believes that it still has jobs
     /// that were redelivered.
     SessionUnrenewed = "session-unrenewed",
+    /// RenewSession succeeds without renewing. The session expires before the deadline that its client was given.
+    RenewalSkipped = "renewal-skipped",
+    /// A session ends when its WatchSession stream closes. A proxy that drops a connection releases the holds of a live client.
+    StreamReleases = "stream-releases",
+    /// Acquire ignores the highest ended ID. A request that arrives after its release holds the resource until the session ends.
+    WatermarkIgnored = "watermark-ignored",
+    /// ReleaseHold does not end an ID that has no hold yet. An Acquire that it overtook leaves an orphan.
+    EarlyReleaseIgnored = "early-release-ignored",
+    /// Acquire ignores the record of an earlier attempt. A retry gets a second fencing token, even after the hold was lost.
+    RetryAcquires = "retry-acquires",
     /// Jobs of one group that are pushed together are all available at once. Workers process them concurrently.
     GroupFree = "group-free",
     /// A batch acknowledgement does not report the jobs that other workers have since claimed. Two workers believe that they
