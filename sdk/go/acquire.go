@@ -1,0 +1,209 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"time"
+)
+
+const (
+	// requestTimeMin is the time that an acquisition with a short timeout still has for reaching the cluster.
+	requestTimeMin = 2 * time.Second
+	// withdrawTimeout limits the wait for the release of an acquisition that has failed.
+	withdrawTimeout = 2 * time.Second
+)
+
+// errRejoin means that the acquisition needs a new hold ID or a new session.
+var errRejoin = errors.New("rejoin the wait queue")
+
+// An AcquireOption configures the acquisition of a lock, a leadership or permits. An option that does not apply to the
+// resource fails with [ErrInvalid].
+type AcquireOption func(*acquisition)
+
+// Timeout limits the wait, after which the acquisition fails with [ErrBusy]. Unlike a deadline of the context, it does not
+// limit the work of [Client.WithLock]. A timeout of zero or less tries once. Default: no limit.
+func Timeout(d time.Duration) AcquireOption { return func(a *acquisition) { a.timeout = &d } }
+
+// Shared acquires a lock in shared (read) mode. Default: exclusive.
+func Shared() AcquireOption { return func(a *acquisition) { a.fields["read"] = true } }
+
+// Also acquires further locks together with the first, all or none.
+func Also(names ...string) AcquireOption {
+	return func(a *acquisition) {
+		earlier, _ := a.fields["also"].([]string)
+		a.fields["also"] = append(earlier, names...)
+	}
+}
+
+// Value sets the text that other clients see for the holder or waiter.
+func Value(value string) AcquireOption { return func(a *acquisition) { a.fields["value"] = value } }
+
+// Permits sets the number of permits to acquire from a semaphore. Default: 1.
+func Permits(n int) AcquireOption {
+	return func(a *acquisition) {
+		a.fields["permits"] = n
+		a.invalid = errors.Join(a.invalid, checkPositive("Permits", n))
+	}
+}
+
+func checkPositive(name string, n int) error {
+	if n < 1 {
+		return newError(ErrInvalid, "%s is %d, but must be at least 1", name, n)
+	}
+	return nil
+}
+
+// acquisition is one request for a resource. It can use several hold IDs and sessions.
+type acquisition struct {
+	c          *Client
+	kind, name string
+	fields     object
+	timeout    *time.Duration
+	invalid    error
+	// queued is set once the server has put the request into the wait queue.
+	queued bool
+}
+
+func (c *Client) acquisition(kind, name string, options ...AcquireOption) *acquisition {
+	a := &acquisition{c: c, kind: kind, name: name, fields: object{kind: name}}
+	for _, option := range options {
+		option(a)
+	}
+	return a
+}
+
+// try makes the acquisition fail instead of waiting.
+func (a *acquisition) try() *acquisition {
+	Timeout(0)(a)
+	return a
+}
+
+func (a *acquisition) isTry() bool { return a.timeout != nil && *a.timeout <= 0 }
+
+// hold returns a hold that outlives ctx.
+func (a *acquisition) hold(ctx context.Context) (*Hold, error) {
+	return a.acquire(ctx, context.WithoutCancel(ctx))
+}
+
+// run holds the resource while work runs.
+func (a *acquisition) run(ctx context.Context, work func(context.Context, *Hold) error) error {
+	h, err := a.acquire(ctx, ctx)
+	if err != nil {
+		return err
+	}
+	return h.run(work)
+}
+
+// acquire waits until ctx ends. The hold's context is a child of scope.
+func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
+	if a.invalid != nil {
+		return nil, a.invalid
+	}
+	sending, waiting := ctx, ctx
+	if a.timeout != nil && !a.isTry() {
+		var stopSending, stopWaiting context.CancelFunc
+		sending, stopSending = context.WithTimeout(ctx, max(*a.timeout, requestTimeMin))
+		defer stopSending()
+		waiting, stopWaiting = context.WithTimeout(ctx, *a.timeout)
+		defer stopWaiting()
+	}
+	for outages, limit := 0, now().add(a.c.t.timeout); ; {
+		h, err := a.attempt(sending, waiting, scope)
+		switch {
+		case err == nil:
+			return h, nil
+		case err == errRejoin && (a.queued || limit.remaining() > 0):
+		case err == errRejoin:
+			return nil, newError(ErrUnavailable, "could not request %s %q in time: %s", a.kind, a.name, a.c.t.endpoints.describe())
+		case !a.queued:
+			return nil, err
+		case errors.Is(err, ErrUnavailable) && sleep(waiting, backoff(outages)):
+			outages++
+		case errors.Is(err, ErrUnavailable):
+			return nil, a.timedOut(contextError(waiting))
+		default:
+			return nil, a.timedOut(err)
+		}
+	}
+}
+
+func (a *acquisition) timedOut(err error) error {
+	return waitError(err, "%s %q was not acquired in time", a.kind, a.name)
+}
+
+// attempt acquires with one hold ID.
+func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, error) {
+	if err := contextError(sending); err != nil {
+		return nil, err
+	}
+	s, err := a.c.session(sending)
+	if err != nil {
+		return nil, err
+	}
+	h, parent := s.newHold(scope, a.kind, a.name)
+	if h == nil {
+		return nil, errRejoin
+	}
+	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
+	maps.Copy(body, a.fields)
+	var status holdStatus
+	if _, err = s.call(sending, request{path: "/v1/session/acquire", body: body}, &status); err == nil {
+		if err = a.await(waiting, h, status); err == nil {
+			return h, nil
+		}
+	}
+
+	e, alive := detailsOf(err), s.alive()
+	// An earlier attempt that is still in flight could take effect after a refusal, unless the ID is released.
+	refused := (e.Reason == reasonBusy || e.Reason == reasonStaleHoldID) && !e.inDoubt
+	switch {
+	case refused, !alive:
+		h.forget()
+	case e.Kind == ErrUnavailable:
+		s.releaseLater(h.id)
+		h.forget()
+	default:
+		_ = h.release(withdrawTimeout)
+	}
+	if e.Reason == reasonStaleHoldID || !alive {
+		return nil, errRejoin
+	}
+	return nil, err
+}
+
+// await waits for the grant of a hold, whose Acquire call has returned status.
+func (a *acquisition) await(ctx context.Context, h *Hold, status holdStatus) error {
+	if status.ID != h.id {
+		return newError(ErrUnavailable, "the response to /v1/session/acquire is for hold %d instead of %d", status.ID, h.id)
+	}
+	h.s.lock()
+	if h.streamed {
+		// A drain can be undone, and the stream's status may be the newer one.
+		status.Draining = h.draining
+	}
+	h.applyLocked(status)
+	h.s.unlock()
+	for {
+		h.s.lock()
+		loss, held, exceedsLimit := h.errLocked(), h.held, h.exceedsLimit
+		h.s.unlock()
+		switch {
+		case loss != nil:
+			return loss
+		case held:
+			return nil
+		case exceedsLimit:
+			return newError(ErrConflict, "the limit of semaphore %q has been lowered below the requested permits", a.name)
+		case a.isTry():
+			return newError(ErrBusy, "%s %q is not available", a.kind, a.name)
+		}
+		a.queued = true
+		select {
+		case <-h.changed:
+		case <-h.s.ctx.Done():
+		case <-ctx.Done():
+			return contextError(ctx)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package baton
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// authenticator provides the auth token, and logs in when there is none.
+type authenticator struct {
+	user, password string
+	// token is nil if a login is due, and points to "" if requests need no token.
+	token     atomic.Pointer[string]
+	loggingIn semaphore
+}
+
+func newAuthenticator(o Options) *authenticator {
+	a := &authenticator{user: o.User, password: o.Password, loggingIn: make(semaphore, 1)}
+	if o.User == "" {
+		a.token.Store(&o.Token)
+	}
+	return a
+}
+
+// current returns the token, after one login attempt at r if necessary. Concurrent callers share the login.
+func (a *authenticator) current(ctx context.Context, r *route, timeout time.Duration) (*string, error) {
+	if token := a.token.Load(); token != nil {
+		return token, nil
+	}
+	x := newExchange(ctx, r, laneLong, timeout)
+	defer x.close()
+	if err := a.loggingIn.acquire(x.ctx); err != nil {
+		return nil, x.explain(err)
+	}
+	defer a.loggingIn.release()
+	if token := a.token.Load(); token != nil {
+		return token, nil
+	}
+	payload, err := encode(object{"name": a.user, "password": a.password})
+	if err != nil {
+		// The original error would quote the password.
+		return nil, newError(ErrInvalid, "User and Password must be valid UTF-8")
+	}
+	var response struct{ Token string }
+	if err = x.send(request{path: "/v3/auth/authenticate", lane: laneLong}, payload, ""); err == nil {
+		err = x.read(&response)
+	}
+	if err != nil && reasonOf(err) != reasonAuthNotEnabled {
+		return nil, err
+	}
+	a.token.Store(&response.Token)
+	return &response.Token, nil
+}
+
+// discard drops a token that the server has rejected. It reports whether a login can replace the token.
+func (a *authenticator) discard(token *string) bool {
+	if a.user != "" {
+		a.token.CompareAndSwap(token, nil)
+	}
+	return a.user != ""
+}

@@ -1,0 +1,108 @@
+// Package batontest starts a real Baton server for a test.
+package batontest
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"baton.example/baton"
+)
+
+const processTimeout = time.Minute
+
+// Server is a single-member cluster with temporary data.
+type Server struct {
+	// Endpoint is the server's client URL.
+	Endpoint string
+	// Client is a client with the default options.
+	Client *baton.Client
+
+	t testing.TB
+}
+
+// Start runs `batond --dev` with any further arguments, and stops it when the test ends. The binary is the value of
+// BATON_BATOND, or else batond on the PATH. The test fails if there is none.
+func Start(t testing.TB, arguments ...string) *Server {
+	t.Helper()
+	binary, err := exec.LookPath(cmp.Or(os.Getenv("BATON_BATOND"), "batond"))
+	if err != nil {
+		t.Fatalf("cannot find batond: %v; put batond on the PATH, or set BATON_BATOND to its absolute path", err)
+	}
+	log, err := os.Create(filepath.Join(t.TempDir(), "batond.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	command := exec.Command(binary, append([]string{"--dev"}, arguments...)...)
+	command.Stderr = log
+	stdout, err := command.StdoutPipe()
+	if err == nil {
+		err = command.Start()
+	}
+	if err != nil {
+		t.Fatalf("cannot start %s: %v", binary, err)
+	}
+	killLate := func() *time.Timer { return time.AfterFunc(processTimeout, func() { _ = command.Process.Kill() }) }
+	t.Cleanup(func() {
+		defer killLate().Stop()
+		_ = command.Process.Signal(syscall.SIGTERM)
+		_ = command.Wait()
+	})
+
+	watchdog := killLate()
+	line, _ := bufio.NewReader(stdout).ReadString('\n')
+	watchdog.Stop()
+	if !strings.HasPrefix(line, "http") {
+		output, _ := os.ReadFile(log.Name())
+		t.Fatalf("%s did not start:\n%s", command, output)
+	}
+	s := &Server{Endpoint: strings.TrimSpace(line), t: t}
+	s.Client = s.NewClient(baton.Options{})
+	return s
+}
+
+// NewClient returns another client, which is closed when the test ends. It connects to this server unless options has
+// endpoints. It ignores the environment, whose credentials and certificates are meant for another cluster.
+func (s *Server) NewClient(options baton.Options) *baton.Client {
+	s.t.Helper()
+	if len(options.Endpoints) == 0 {
+		options.Endpoints = []string{s.Endpoint}
+	}
+	options.IgnoreEnvironment = true
+	client, err := baton.New(options)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// Revoke takes a hold away as an operator would, and reports whether it was still held. The holder learns of the loss
+// shortly afterwards. Call Revoke from the test's goroutine.
+func (s *Server) Revoke(hold *baton.Hold) bool {
+	s.t.Helper()
+	body, _ := json.Marshal(map[string]any{hold.Kind(): hold.Name(), "fencing_token": hold.Token()})
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: processTimeout}
+	response, err := client.Post(s.Endpoint+"/v1/release", "application/json", bytes.NewReader(body))
+	if err != nil {
+		s.t.Fatalf("cannot revoke the hold: %v", err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	var result struct{ Released bool }
+	if err != nil || response.StatusCode != http.StatusOK || json.Unmarshal(text, &result) != nil {
+		s.t.Fatalf("cannot revoke the hold: %s: %s", response.Status, text)
+	}
+	return result.Released
+}

@@ -1,0 +1,185 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Client is a connection to a Baton cluster. A process needs only one.
+type Client struct {
+	t     *transport
+	ttl   time.Duration
+	label string
+
+	// stopping ends when Close begins.
+	stopping context.Context
+	stop     context.CancelCauseFunc
+	// work has the workers, candidates and registrations, and background has the sessions' goroutines.
+	work, background taskGroup
+	closeOnce        sync.Once
+
+	mu      sync.Mutex
+	closed  bool
+	current *session
+	opening *opening
+}
+
+// opening is an OpenSession call, which all callers share.
+type opening struct {
+	done chan struct{}
+	err  error
+}
+
+// New returns a client. It reads the environment and the TLS files, but does not connect before the first call.
+// It fails with [ErrInvalid] if an option is invalid.
+func New(options Options) (*Client, error) {
+	options, err := options.resolve()
+	if err != nil {
+		return nil, err
+	}
+	t, err := newTransport(options)
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{t: t, ttl: options.TTL, label: options.Label}
+	c.stopping, c.stop = context.WithCancelCause(context.Background())
+	return c, nil
+}
+
+// Close stops [Work] and [Client.Lead], and waits until their functions have returned, so do not call it from one of
+// them. It then marks the remaining holds as lost, releases them by closing the session, and closes all connections.
+//
+// Close returns an error if the cluster could not be told, in which case the holds expire after the TTL. Further calls
+// return nil.
+func (c *Client) Close() (err error) {
+	c.closeOnce.Do(func() {
+		c.stop(closedError())
+		c.work.close()
+
+		c.mu.Lock()
+		c.closed = true
+		s := c.current
+		c.mu.Unlock()
+		if s != nil {
+			s.end(closedLoss())
+			err = s.close()
+		}
+		c.t.close()
+		c.background.close()
+	})
+	return err
+}
+
+// String describes the client without its credentials.
+func (c *Client) String() string { return "baton.Client(" + c.label + ")" }
+
+func closedLoss() *Error {
+	loss := lostError(LossSessionExpired, "the client was closed")
+	loss.cause = ErrClosed
+	return loss
+}
+
+// beginWork registers work that Close stops and waits for. The caller must call end.
+func (c *Client) beginWork(ctx context.Context) (_ context.Context, end func(), _ error) {
+	if !c.work.enter() {
+		return nil, nil, closedError()
+	}
+	ctx, cancel := alsoUntil(ctx, c.stopping)
+	return ctx, func() {
+		cancel()
+		c.work.leave()
+	}, nil
+}
+
+// session returns the current session, or opens one. The session may end at any time after the call.
+func (c *Client) session(ctx context.Context) (*session, error) {
+	for {
+		s, pending := c.sessionOrOpening()
+		switch {
+		case s != nil:
+			return s, nil
+		case pending == nil:
+			return nil, closedError()
+		}
+		select {
+		case <-pending.done:
+			if pending.err != nil {
+				return nil, pending.err
+			}
+		case <-ctx.Done():
+			err := contextError(ctx)
+			if errors.Is(err, context.DeadlineExceeded) {
+				err = &Error{Kind: ErrUnavailable, Message: c.t.endpoints.describe(), cause: err}
+			}
+			return nil, err
+		}
+	}
+}
+
+// sessionOrOpening returns neither if the client is closed.
+func (c *Client) sessionOrOpening() (*session, *opening) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.closed:
+		return nil, nil
+	case c.current != nil && c.current.alive():
+		return c.current, nil
+	case c.opening == nil:
+		pending := &opening{done: make(chan struct{})}
+		c.opening = pending
+		c.background.start(func() { c.open(pending) })
+	}
+	return nil, c.opening
+}
+
+func (c *Client) open(pending *opening) {
+	defer close(pending.done)
+	s, err := openSession(c.t, &c.background, c.ttl, c.label)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.opening, pending.err = nil, err
+	switch {
+	case err != nil:
+	case c.closed:
+		s.end(closedLoss())
+	case !s.alive():
+		pending.err = newError(ErrUnavailable, "opening a session took longer than its TTL of %v; raise the TTL", s.ttl)
+	default:
+		c.current = s
+	}
+}
+
+// Capabilities describes what a member and its cluster support.
+type Capabilities struct {
+	// Version is the member's Baton version.
+	Version string
+	// Features names the features that are usable now.
+	Features []string
+	// Paths lists the HTTP paths that the member serves.
+	Paths []string
+	// MinTTL is the shortest TTL of a session.
+	MinTTL time.Duration
+	// MaxRequestBytes is the maximum size of a request.
+	MaxRequestBytes int64
+}
+
+// Supports reports whether a feature is usable now.
+func (c Capabilities) Supports(feature string) bool { return slices.Contains(c.Features, feature) }
+
+// Capabilities asks the current endpoint what it supports.
+func (c *Client) Capabilities(ctx context.Context) (Capabilities, error) {
+	var r struct {
+		Version         string
+		Features, Paths []string
+		MinTTL          int64 `json:"min_ttl_ms"`
+		MaxRequestBytes int64 `json:"max_request_bytes,string"`
+	}
+	if err := c.t.read(ctx, "/v1/capabilities", object{}, &r); err != nil {
+		return Capabilities{}, err
+	}
+	return Capabilities{r.Version, r.Features, r.Paths, fromMillis(r.MinTTL), r.MaxRequestBytes}, nil
+}

@@ -1,0 +1,8 @@
+// A module of its own, so that the SDK's module zip does not contain the driver.
+module baton.example/baton/driver
+
+go 1.24
+
+require baton.example/baton v0.1.0
+
+replace baton.example/baton => ../

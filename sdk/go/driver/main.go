@@ -1,0 +1,227 @@
+// Command driver executes the commands of the conformance runner through the SDK's public API. The protocol is described in
+// sdk/conformance/README.md.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"sync"
+	"time"
+
+	"baton.example/baton"
+)
+
+type command struct {
+	Op, Name, Outcome, Key, Value, Queue, Payload string
+	ID, Work, Target, Concurrency                 int
+	Try, Blind, Linger                            bool
+	Timeout                                       *int `json:"timeout_ms"`
+	Stall                                         int  `json:"stall_ms"`
+	Grace                                         int  `json:"grace_ms"`
+}
+
+type event map[string]any
+
+// work is the body of a lock block, a leader's function or a job handler.
+type work struct {
+	ctx    context.Context
+	hold   *baton.Hold // nil for a job
+	check  func() error
+	finish chan string
+}
+
+type driver struct {
+	client *baton.Client
+
+	mu      sync.Mutex
+	works   []*work
+	cancels map[int]context.CancelFunc
+}
+
+var errBoom = errors.New("boom")
+
+var errorNames = []struct {
+	err  error
+	name string
+}{
+	{errBoom, "Failed"},
+	{baton.ErrLost, "Lost"},
+	{baton.ErrBusy, "Busy"},
+	{baton.ErrDeadlock, "Deadlock"},
+	{baton.ErrDenied, "Denied"},
+	{baton.ErrUnavailable, "Unavailable"},
+	{baton.ErrOutcomeUnknown, "OutcomeUnknown"},
+	{baton.ErrUnsupported, "Unsupported"},
+	{baton.ErrInvalid, "Invalid"},
+	{baton.ErrClosed, "Closed"},
+	{context.Canceled, "Cancelled"},
+}
+
+func main() {
+	client, err := baton.New(baton.Options{})
+	d := &driver{client: client, cancels: map[int]context.CancelFunc{}}
+	d.emit(withError(event{"event": "ready"}, err))
+	if err != nil {
+		return
+	}
+	for input := json.NewDecoder(os.Stdin); ; {
+		var c command
+		if err := input.Decode(&c); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		// Registered before the next command is read, which may cancel this one.
+		ctx, cancel := context.WithCancel(context.Background())
+		d.cancels[c.ID] = cancel
+		if c.Op == "cancel" {
+			d.cancels[c.Target]()
+		}
+		go func() {
+			done := event{"id": c.ID, "event": "done"}
+			d.emit(withError(done, d.execute(ctx, c, done)))
+		}()
+	}
+}
+
+func withError(e event, err error) event {
+	if err == nil {
+		return e
+	}
+	e["error"], e["message"] = "Other", err.Error()
+	for _, known := range errorNames {
+		if errors.Is(err, known.err) {
+			e["error"] = known.name
+			break
+		}
+	}
+	return e
+}
+
+func (d *driver) emit(e event) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(e); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func (d *driver) work(number int) *work {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.works[number-1]
+}
+
+func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func (d *driver) execute(ctx context.Context, c command, done event) error {
+	holdWork := func(ctx context.Context, h *baton.Hold) error {
+		return d.run(c, &work{ctx: ctx, hold: h, check: h.Check}, h.Token(), event{})
+	}
+	switch c.Op {
+	case "lock":
+		var options []baton.AcquireOption
+		if c.Try {
+			options = append(options, baton.Timeout(0))
+		} else if c.Timeout != nil {
+			options = append(options, baton.Timeout(milliseconds(*c.Timeout)))
+		}
+		return d.client.WithLock(ctx, c.Name, holdWork, options...)
+	case "acquire":
+		h, err := d.client.Lock(ctx, c.Name)
+		if err == nil {
+			d.start(c, &work{hold: h, check: h.Check}, h.Token(), event{})
+		}
+		return err
+	case "release":
+		return d.work(c.Work).hold.Release(ctx)
+	case "finish":
+		d.work(c.Work).finish <- c.Outcome
+	case "check":
+		time.Sleep(milliseconds(c.Stall))
+		return d.work(c.Work).check()
+	case "put":
+		return d.work(c.Work).hold.Put(ctx, c.Key, []byte(c.Value))
+	case "nest":
+		return d.client.WithLock(d.work(c.Work).ctx, c.Name, func(context.Context, *baton.Hold) error { return nil })
+	case "lead":
+		return d.client.Lead(ctx, c.Name, c.Value, holdWork)
+	case "observe":
+		return d.observe(ctx, c)
+	case "push":
+		_, err := d.client.Queue(c.Queue).Push(ctx, c.Payload)
+		return err
+	case "work":
+		handler := func(ctx context.Context, job *baton.Job[string]) error {
+			return d.run(c, &work{ctx: ctx, check: job.Check}, job.Token, event{"payload": job.Payload, "attempt": job.Attempt})
+		}
+		report := func(err error) { d.emit(withError(event{"id": c.ID, "event": "error"}, err)) }
+		return baton.Work(ctx, d.client.Queue(c.Queue), handler,
+			baton.Concurrency(c.Concurrency), baton.Grace(milliseconds(c.Grace)), baton.OnError(report))
+	case "cancel":
+	case "close":
+		return d.client.Close()
+	case "stats":
+		done["tasks"] = runtime.NumGoroutine()
+	case "fork":
+		if c.Linger {
+			return exec.Command("sleep", "120").Start()
+		}
+		return exec.Command("true").Run()
+	default:
+		return fmt.Errorf("unknown op %q", c.Op)
+	}
+	return nil
+}
+
+func (d *driver) observe(ctx context.Context, c command) error {
+	for leader, err := range d.client.Election(c.Name).Observe(ctx) {
+		if err != nil {
+			return err
+		}
+		e := event{"id": c.ID, "event": "leader"}
+		if leader != nil {
+			e["token"], e["value"] = strconv.FormatInt(leader.Token, 10), leader.Value
+		}
+		d.emit(e)
+	}
+	return nil
+}
+
+// start numbers a work and announces it.
+func (d *driver) start(c command, w *work, token int64, started event) int {
+	w.finish = make(chan string, 1)
+	d.mu.Lock()
+	d.works = append(d.works, w)
+	number := len(d.works)
+	d.mu.Unlock()
+	started["id"], started["event"], started["work"], started["token"] = c.ID, "started", number, strconv.FormatInt(token, 10)
+	d.emit(started)
+	return number
+}
+
+// run performs a work, which ends only on the command finish.
+func (d *driver) run(c command, w *work, token int64, started event) error {
+	number := d.start(c, w, token, started)
+	var signal <-chan struct{}
+	if !c.Blind {
+		signal = w.ctx.Done()
+	}
+	for {
+		select {
+		case <-signal:
+			d.emit(event{"id": c.ID, "event": "signal", "work": number})
+			signal = nil
+		case outcome := <-w.finish:
+			return map[string]error{"ok": nil, "fail": errBoom, "stop": w.ctx.Err()}[outcome]
+		}
+	}
+}

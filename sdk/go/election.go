@@ -1,0 +1,116 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"iter"
+)
+
+// Lead campaigns in an election and calls work while this client leads. Other clients see value, such as an address.
+//
+// If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work has returned. If work
+// returns while it still leads, Lead resigns and returns the result. Lead outlasts outages. It also ends with ctx, or with
+// [ErrClosed] when the client is closed.
+func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {
+	ctx, end, err := c.beginWork(ctx)
+	if err != nil {
+		return err
+	}
+	defer end()
+	for failures := 0; ; failures++ {
+		h, err := c.Election(election).acquisition(value, nil).acquire(ctx, ctx)
+		again := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrLost)
+		if err == nil {
+			err = h.run(work)
+			again, failures = h.Release(ctx) != nil, 0
+		}
+		if ctx.Err() != nil && (h == nil || again || errors.Is(err, ctx.Err())) {
+			return contextError(ctx)
+		}
+		if !again {
+			return err
+		}
+		c.t.log.Warn("baton: campaigning again", "election", election, "error", err)
+		sleep(ctx, backoff(failures))
+	}
+}
+
+// Election is a leader election. Candidates lead in FIFO order.
+type Election struct {
+	c    *Client
+	name string
+}
+
+// Election returns the election with this name. To take part for the life of a process, use [Client.Lead].
+func (c *Client) Election(name string) *Election { return &Election{c, name} }
+
+func (e *Election) acquisition(value string, options []AcquireOption) *acquisition {
+	return e.c.acquisition("election", e.name, append([]AcquireOption{Value(value)}, options...)...)
+}
+
+// Campaign waits until this client leads, like [Client.Lock]. Change the value with [Hold.Proclaim], and resign with
+// [Hold.Release].
+func (e *Election) Campaign(ctx context.Context, value string, options ...AcquireOption) (*Hold, error) {
+	return e.acquisition(value, options).hold(ctx)
+}
+
+// With leads for one term while work runs, like [Client.WithLock].
+func (e *Election) With(ctx context.Context, value string, work func(context.Context, *Hold) error, options ...AcquireOption) error {
+	return e.acquisition(value, options).run(ctx, work)
+}
+
+// Leader is the leader of an election.
+type Leader struct {
+	// Value is the text that the leader has proclaimed.
+	Value string
+	// Token is the leader's fencing token. A later leader has a higher one.
+	Token int64
+	// Label describes the leader's process.
+	Label string
+}
+
+type electionUpdate struct {
+	Leader *struct {
+		Value string
+		Token int64 `json:"fencing_token,string"`
+		Label string
+	}
+	Revision int64 `json:",string"`
+}
+
+// Leader returns the current leader, or nil if there is none.
+func (e *Election) Leader(ctx context.Context) (leader *Leader, err error) {
+	for leader, err = range e.Observe(ctx) {
+		break
+	}
+	return leader, err
+}
+
+// Observe yields the current leader and then each change, with nil while there is no leader. It may skip a leader, but
+// never goes back to an earlier one.
+//
+// After the first leader, the sequence outlasts outages. It ends with an error, such as that of ctx.
+func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
+	return func(yield func(*Leader, error) bool) {
+		var last Leader
+		revision := int64(-1)
+		for update, err := range stream[electionUpdate](ctx, e.c.t, "/v1/election/observe", object{"election": e.name}, keepaliveInterval) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if update.Revision < revision {
+				continue
+			}
+			var current Leader
+			if update.Leader != nil {
+				current = Leader(*update.Leader)
+			}
+			changed := revision < 0 || current.Token != last.Token || current.Value != last.Value
+			last, revision = current, update.Revision
+			if changed && !yield((*Leader)(update.Leader), nil) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package baton_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"baton.example/baton"
+)
+
+func TestObserversSeeEachLeaderAndValue(t *testing.T) {
+	ctx, s := start(t)
+	election := s.Client.Election("e")
+	next := pull(t, election.Observe(ctx))
+	equal(t, next(), nil)
+
+	h := must(election.Campaign(ctx, "first"))(t)
+	equal(t, next().Token, h.Token())
+	ok(t, h.Proclaim(ctx, "second"))
+	equal(t, next().Value, "second")
+	equal(t, must(election.Leader(ctx))(t).Value, "second")
+	is(t, election.With(ctx, "rival", nothing, baton.Timeout(0)), baton.ErrBusy)
+
+	ok(t, h.Release(ctx))
+	equal(t, next(), nil)
+	equal(t, must(election.Leader(ctx))(t), nil)
+}
+
+func TestLeadCampaignsAgainOnlyAfterTheWorkHasEnded(t *testing.T) {
+	ctx, s := start(t)
+	done := errors.New("done")
+	var tokens []int64
+	err := s.Client.Lead(ctx, "e", "me", func(term context.Context, h *baton.Hold) error {
+		if tokens = append(tokens, h.Token()); len(tokens) == 2 {
+			return done
+		}
+		s.Revoke(h)
+		receive(t, term.Done())
+		equal(t, must(s.Client.Election("e").Leader(ctx))(t), nil)
+		return term.Err()
+	})
+	equal(t, err, done)
+	equal(t, tokens[1] > tokens[0], true)
+	equal(t, must(s.Client.Election("e").Leader(ctx))(t), nil)
+}
+
+func TestCloseKeepsTheLeadershipUntilTheWorkHasEnded(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(baton.Options{})
+	var closed <-chan error
+	err := c.Lead(ctx, "e", "me", func(term context.Context, h *baton.Hold) error {
+		closed = async(c.Close)
+		receive(t, term.Done())
+		ok(t, h.Put(ctx, "last-words", nil))
+		return term.Err()
+	})
+	is(t, err, baton.ErrClosed)
+	ok(t, receive(t, closed))
+	equal(t, must(s.Client.Election("e").Leader(ctx))(t), nil)
+}
+
+func TestAWaitingCandidateEndsWithItsContext(t *testing.T) {
+	ctx, s := start(t)
+	must(s.Client.Election("e").Campaign(ctx, "leader"))(t)
+	campaigning, cancel := context.WithCancel(ctx)
+	candidate := async(func() error { return s.Client.Lead(campaigning, "e", "me", nothing) })
+	awaitLine(t, s, "e", 2)
+	cancel()
+	equal(t, receive(t, candidate), context.Canceled)
+}

@@ -1,0 +1,171 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// lane selects a connection pool, so that one kind of call never waits for another.
+type lane int
+
+const (
+	laneShort   lane = iota // calls that respond promptly; at most shortCallsMax at a time
+	laneRenewal             // renewals of the session
+	laneLong                // streams, long polls and logins
+	laneCount
+)
+
+const shortCallsMax = 8
+
+var errFailedOver = errors.New("the client has failed over to another endpoint")
+
+type endpoint struct {
+	url     string
+	pools   [laneCount]*http.Transport
+	failure error // the last one, or nil after a success; guarded by endpoints.mu
+}
+
+func (e *endpoint) closeIdle() {
+	for _, pool := range e.pools {
+		pool.CloseIdleConnections()
+	}
+}
+
+// route is one period of using an endpoint. Its context ends when the client fails over.
+type route struct {
+	*endpoint
+	index  int
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+}
+
+// endpoints stays on one endpoint until it fails, and then moves to the next.
+type endpoints struct {
+	all []*endpoint
+
+	mu    sync.Mutex
+	route *route
+}
+
+func newEndpoints(o Options) (*endpoints, error) {
+	e := &endpoints{}
+	for _, text := range o.Endpoints {
+		if text = strings.TrimSpace(text); text == "" {
+			continue
+		}
+		base, err := parseEndpoint(text, o.TLS != nil)
+		if err != nil {
+			return nil, err
+		}
+		member := &endpoint{url: base}
+		for lane, idle := range [laneCount]int{laneShort: shortCallsMax, laneRenewal: 1, laneLong: 2} {
+			// A custom dialer also disables HTTP/2, under which all calls would share one connection.
+			member.pools[lane] = &http.Transport{
+				DialContext:         (&net.Dialer{Timeout: o.DialTimeout}).DialContext,
+				TLSClientConfig:     o.TLS.Clone(),
+				TLSHandshakeTimeout: o.DialTimeout,
+				MaxIdleConnsPerHost: idle,
+				IdleConnTimeout:     time.Minute,
+				DisableCompression:  true,
+			}
+		}
+		e.all = append(e.all, member)
+	}
+	if len(e.all) == 0 {
+		return nil, newError(ErrInvalid, "Endpoints %q must contain at least one host:port", o.Endpoints)
+	}
+	e.moveTo(0)
+	return e, nil
+}
+
+// parseEndpoint returns the endpoint as scheme://host:port.
+func parseEndpoint(text string, secure bool) (string, error) {
+	if strings.Contains(text, "@") {
+		// The text is not quoted, because it may contain a password.
+		return "", newError(ErrInvalid, "an endpoint must not contain credentials: set User and Password instead")
+	}
+	invalid := func(rule string) (string, error) {
+		return "", newError(ErrInvalid, "endpoint %q: %s", text, rule)
+	}
+	scheme, address, hasScheme := strings.Cut(text, "://")
+	switch {
+	case !hasScheme && secure:
+		scheme, address = "https", text
+	case !hasScheme:
+		scheme, address = "http", text
+	case scheme != "http" && scheme != "https":
+		return invalid("the scheme must be http or https")
+	}
+	address = strings.TrimSuffix(address, "/")
+	if strings.ContainsAny(address, "/?#") {
+		return invalid("a path or query is not allowed")
+	}
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || host == "" {
+		return invalid("the address must be host:port, with an IPv6 address in brackets")
+	}
+	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
+		return invalid("the port must be a number from 1 to 65535")
+	}
+	base := scheme + "://" + address
+	if _, err := url.Parse(base); err != nil {
+		return invalid("the host is not a valid name or IP address")
+	}
+	return base, nil
+}
+
+func (e *endpoints) moveTo(index int) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	e.route = &route{endpoint: e.all[index], index: index, ctx: ctx, cancel: cancel}
+}
+
+func (e *endpoints) current() *route {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.route
+}
+
+// fail moves to the next endpoint, unless another call has already left r. It reports whether it moved.
+func (e *endpoints) fail(r *route, failure error) bool {
+	e.mu.Lock()
+	moves := e.route == r
+	if moves {
+		r.failure = failure
+		e.moveTo((r.index + 1) % len(e.all))
+	}
+	e.mu.Unlock()
+	if moves {
+		r.cancel(errFailedOver)
+		r.closeIdle()
+	}
+	return moves
+}
+
+// record stores the outcome of an attempt that gives no reason to fail over.
+func (e *endpoints) record(r *route, failure error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	r.failure = failure
+}
+
+// describe names each endpoint with its last failure.
+func (e *endpoints) describe() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	parts := make([]string, len(e.all))
+	for i, member := range e.all {
+		parts[i] = member.url + ": no response yet"
+		if member.failure != nil {
+			parts[i] = fmt.Sprintf("%s: %v", member.url, member.failure)
+		}
+	}
+	return strings.Join(parts, "; ")
+}

@@ -1,0 +1,165 @@
+package baton
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+var errNoResponse = errors.New("no response in time")
+
+// request describes a call. All of its attempts send the same body and ID.
+type request struct {
+	path string
+	body object
+	lane lane
+	// id deduplicates a write. Empty for reads and for calls that are idempotent by themselves.
+	id string
+	// fencingToken satisfies write guards.
+	fencingToken int64
+	// wait is how long the server may delay the response.
+	wait time.Duration
+	// attemptTimeout replaces firstAttemptTimeout.
+	attemptTimeout time.Duration
+	// persistent exempts the call from Options.Timeout.
+	persistent bool
+	stream     bool
+}
+
+// exchange is one HTTP request and its response.
+type exchange struct {
+	route *route
+	// started is a clock reading from before the request was sent.
+	started instant
+	// sends counts how often the request may have reached the server. net/http resends it if a pooled connection breaks.
+	sends atomic.Int32
+
+	ctx     context.Context
+	timer   *time.Timer // aborts the exchange
+	cleanup func()
+	body    io.ReadCloser
+	decoder *json.Decoder
+}
+
+// newExchange starts the timeout. A failover also aborts the exchange if it is in the long lane.
+func newExchange(ctx context.Context, r *route, lane lane, timeout time.Duration) *exchange {
+	unlink := func() {}
+	if lane == laneLong {
+		ctx, unlink = alsoUntil(ctx, r.ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	x := &exchange{route: r, started: now(), ctx: ctx}
+	x.timer = time.AfterFunc(timeout, func() { cancel(errNoResponse) })
+	x.cleanup = func() {
+		cancel(nil)
+		unlink()
+	}
+	return x
+}
+
+// send returns once the response has begun with the status 200.
+func (x *exchange) send(req request, payload []byte, token string) error {
+	url := x.route.url + req.path
+	if strings.HasPrefix(req.path, "/v1/") {
+		url += "?fieldValidation=Strict"
+	}
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { x.sends.Add(1) }}
+	out, err := http.NewRequestWithContext(httptrace.WithClientTrace(x.ctx, trace), http.MethodPost, url, bytes.NewReader(payload))
+	if err != nil {
+		return err
+	}
+	out.Header.Set("Content-Type", "application/json")
+	// This empty header is not sent. It lets net/http retry if the peer has closed a pooled connection.
+	out.Header["Idempotency-Key"] = nil
+	if token != "" {
+		out.Header.Set("Authorization", token)
+	}
+	if req.id != "" {
+		out.Header.Set("Grpc-Metadata-Baton-Request-Id", req.id)
+	}
+	if req.fencingToken != 0 {
+		out.Header.Set("Grpc-Metadata-Baton-Fencing-Token", strconv.FormatInt(req.fencingToken, 10))
+	}
+	if req.stream {
+		out.Header.Set("Grpc-Metadata-Hasleader", "true")
+	}
+	response, err := x.route.pools[req.lane].RoundTrip(out)
+	if err != nil {
+		return x.explain(err)
+	}
+	x.body = response.Body
+	if response.StatusCode != http.StatusOK {
+		const errorBodyMax = 64 << 10
+		body, err := io.ReadAll(io.LimitReader(x.body, errorBodyMax))
+		if err != nil {
+			return x.explain(err)
+		}
+		return parseFailure(req.path, response.StatusCode, body)
+	}
+	return nil
+}
+
+// read decodes a unary response into out, which may be nil.
+func (x *exchange) read(out any) error {
+	body, err := io.ReadAll(x.body)
+	if err != nil {
+		return x.explain(err)
+	}
+	if out == nil {
+		out = &struct{}{}
+	}
+	if err := json.Unmarshal(body, out); err != nil {
+		return fmt.Errorf("malformed response: %w", err)
+	}
+	return nil
+}
+
+// next decodes the next message of a stream into out. It returns [io.EOF] at the end of the stream.
+func (x *exchange) next(out any) error {
+	if x.decoder == nil {
+		x.decoder = json.NewDecoder(x.body)
+	}
+	var line struct {
+		Result json.RawMessage
+		Error  *wireError
+	}
+	if err := x.decoder.Decode(&line); err != nil {
+		return x.explain(err)
+	}
+	if line.Error != nil {
+		return line.Error.toError()
+	}
+	if err := json.Unmarshal(line.Result, out); err != nil {
+		return fmt.Errorf("malformed stream message: %w", err)
+	}
+	return nil
+}
+
+// explain replaces the IO error of an aborted exchange with the reason for the abort. The result is never an [*Error],
+// which would pass for a response.
+func (x *exchange) explain(err error) error {
+	switch cause := context.Cause(x.ctx); cause {
+	case nil:
+		return err
+	case errNoResponse, errFailedOver:
+		return cause
+	}
+	return x.ctx.Err()
+}
+
+func (x *exchange) close() {
+	x.timer.Stop()
+	if x.body != nil {
+		x.body.Close()
+	}
+	x.cleanup()
+}

@@ -1,0 +1,217 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// Hold is an acquired lock, leadership or set of permits. It lasts until it is released or lost.
+type Hold struct {
+	ownership
+	id         uint64
+	kind, name string
+
+	// changed wakes the goroutine that waits for the grant, or that maintains the registration.
+	changed          chan struct{}
+	releaseRequested chan struct{}
+	releaseOnce      sync.Once
+	releaseErr       error
+
+	// The session's mutex guards these fields. The token and the key do not change after the grant.
+	held, exceedsLimit, draining bool
+	streamed                     bool // whether WatchSession has reported the hold
+	token                        int64
+	key                          []byte
+	releaseReason                *string
+}
+
+// holdStatus is the message HoldStatus.
+type holdStatus struct {
+	ID               uint64 `json:",string"`
+	State            string
+	Token            int64 `json:"fencing_token,string"`
+	Key              []byte
+	Lost             wireLoss
+	ReleaseRequested *struct{ Reason string } `json:"release_requested"`
+	Draining         bool
+	ExceedsLimit     bool `json:"exceeds_limit"`
+}
+
+// enclosingKey is the context key of a client's innermost hold.
+type enclosingKey struct{ t *transport }
+
+// newHold registers a hold under the next ID, and returns the ID of the hold that ctx carries. It returns nil if the
+// session has ended.
+func (s *session) newHold(ctx context.Context, kind, name string) (h *Hold, parent uint64) {
+	enclosing, _ := ctx.Value(enclosingKey{s.t}).(*Hold)
+	h = &Hold{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}
+	s.lock()
+	defer s.unlock()
+	if s.ctx.Err() != nil {
+		return nil, 0
+	}
+	if enclosing != nil && enclosing.s == s && enclosing.ended == nil {
+		parent = enclosing.id
+	}
+	s.lastID++
+	s.users++
+	h.id, h.ownership = s.lastID, newOwnership(context.WithValue(ctx, enclosingKey{s.t}, h), s)
+	s.holds[h.id] = h
+	return h, parent
+}
+
+// applyLocked merges a status from the server. Statuses can arrive out of order, so the state only moves forward.
+func (h *Hold) applyLocked(status holdStatus) {
+	defer notify(h.changed)
+	switch status.State {
+	case "WAITING":
+		h.exceedsLimit = h.exceedsLimit || status.ExceedsLimit
+	case "HELD":
+		if !h.held {
+			h.held, h.token, h.key = true, status.Token, status.Key
+		}
+		h.draining = status.Draining
+	case "LOST":
+		loss := status.Lost.toError()
+		if loss.Code == LossSessionExpired {
+			h.s.endLocked(loss)
+		}
+		h.loseLocked(loss)
+	}
+	if status.ReleaseRequested != nil {
+		if h.releaseReason == nil {
+			close(h.releaseRequested)
+		}
+		h.releaseReason = &status.ReleaseRequested.Reason
+	}
+}
+
+// Kind returns "lock", "election" or "semaphore".
+func (h *Hold) Kind() string { return h.kind }
+
+// Name returns the name of the lock, election or semaphore.
+func (h *Hold) Name() string { return h.name }
+
+// Token returns the fencing token, which is greater than that of every earlier exclusive holder. Send it with each write
+// to another system, and have that system reject tokens lower than the highest that it has seen.
+func (h *Hold) Token() int64 { return h.token }
+
+// Context returns a context that is cancelled when the hold is lost or released. After a loss, [context.Cause] returns an
+// error that matches [ErrLost].
+//
+// The context carries the hold. An acquisition that uses it is nested in this hold, so a cycle fails with [ErrDeadlock]
+// instead of hanging.
+func (h *Hold) Context() context.Context { return h.ctx }
+
+// Check returns an error that matches [ErrLost] if the hold is lost or released. It reads the clock, so it also fails
+// right after a pause of the process, before the context has been cancelled. It does no IO.
+func (h *Hold) Check() error { return h.check() }
+
+// ReleaseRequested returns a channel that is closed when another client asks for the release. The request is advisory.
+func (h *Hold) ReleaseRequested() <-chan struct{} { return h.releaseRequested }
+
+// ReleaseReason returns the reason of the latest request to release, or "".
+func (h *Hold) ReleaseReason() string {
+	h.s.lock()
+	defer h.s.unlock()
+	if h.releaseReason == nil {
+		return ""
+	}
+	return *h.releaseReason
+}
+
+// Release ends the hold. Call it after the work has stopped, even if the hold is lost. It returns an error that matches
+// [ErrLost] if the hold was lost at any time, and otherwise nil. Further calls return the same result.
+//
+// Release also works with a context that has ended, so it is safe to defer. It waits for the cluster until a future
+// deadline of ctx or [Options.Timeout], and then leaves the release to a background retry.
+func (h *Hold) Release(ctx context.Context) error {
+	h.releaseOnce.Do(func() {
+		timeout := h.s.t.timeout
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
+			timeout = time.Until(deadline)
+		}
+		h.releaseErr = h.release(timeout)
+	})
+	return h.releaseErr
+}
+
+func (h *Hold) release(timeout time.Duration) error {
+	loss := h.finish(lostError(LossReleased, "the hold has been released"))
+	defer h.forget()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	var response struct{ Lost *wireLoss }
+	_, err := h.s.call(ctx, h.s.releaseRequest(h.id), &response)
+	if err != nil && h.s.alive() {
+		h.s.t.log.Debug("baton: retrying a release in the background", h.kind, h.name, "error", err)
+		h.s.releaseLater(h.id)
+	}
+	switch {
+	case loss != nil:
+		return loss
+	case reasonOf(err) == reasonSessionExpired:
+		// The session was revoked before its deadline, possibly during the work.
+		return context.Cause(h.s.ctx)
+	case err == nil && response.Lost != nil:
+		return response.Lost.toError()
+	}
+	return nil
+}
+
+// forget removes the hold from its session.
+func (h *Hold) forget() {
+	h.cancel(nil)
+	h.s.lock()
+	defer h.s.unlock()
+	delete(h.s.holds, h.id)
+	h.s.leaveLocked()
+}
+
+// run calls work and then releases the hold, also after a panic.
+func (h *Hold) run(work func(context.Context, *Hold) error) (err error) {
+	defer func() {
+		switch loss := h.Release(h.ctx); {
+		case loss == nil, errors.Is(err, ErrLost):
+		case err == nil:
+			err = loss
+		default:
+			err = errors.Join(loss, err)
+		}
+	}()
+	return work(h.ctx, h)
+}
+
+// Proclaim changes the value that other clients see for this hold, such as the address of an election's leader.
+func (h *Hold) Proclaim(ctx context.Context, value string) error {
+	if err := h.Check(); err != nil {
+		return err
+	}
+	return h.s.t.write(ctx, "/v1/proclaim", object{h.kind: h.name, "fencing_token": h.token, "value": value}, nil)
+}
+
+// Put is [Hold.Write] with one [PutOp].
+func (h *Hold) Put(ctx context.Context, key string, value []byte) error {
+	return h.Write(ctx, PutOp(key, value))
+}
+
+// Delete is [Hold.Write] with one [DeleteOp].
+func (h *Hold) Delete(ctx context.Context, key string) error { return h.Write(ctx, DeleteOp(key)) }
+
+// Write applies the operations in one transaction, provided that the hold still exists when the transaction commits.
+// Otherwise it writes nothing and fails with [ErrLost].
+func (h *Hold) Write(ctx context.Context, ops ...Op) error {
+	if err := h.Check(); err != nil {
+		return err
+	}
+	req := txnRequest(object{"key": h.key, "target": "CREATE", "create_revision": h.token}, ops)
+	req.fencingToken = h.token
+	var response txnResponse
+	if _, err := h.s.t.call(ctx, req, &response); err != nil || response.Succeeded {
+		return err
+	}
+	h.lose(lostError(LossReleased, "the fenced write was refused, because the hold no longer exists"))
+	return h.Check()
+}

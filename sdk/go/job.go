@@ -1,0 +1,86 @@
+package baton
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"time"
+)
+
+// Job is a claimed job with a payload of type T.
+type Job[T any] struct {
+	// Payload is the job's content. It is decoded from JSON unless T is string or []byte.
+	Payload T
+	// ID identifies the job within its queue.
+	ID string
+	// Token is the fencing token of the claim. Each attempt has a higher one.
+	Token int64
+	// Attempt is the number of this attempt, starting at 1.
+	Attempt int
+	// LastError is the reason that the previous attempt failed, or "".
+	LastError string
+	// Group and Key are the values of [JobGroup] and [JobKey].
+	Group, Key string
+
+	claim *claim
+}
+
+// Check returns an error that matches [ErrLost] if the handler should stop: after a loss of the claim, the time limit, or
+// the grace period of a stopping worker. Like [Hold.Check], it reads the clock. It returns nil for a Job that a test has
+// constructed.
+func (j *Job[T]) Check() error {
+	if j.claim == nil {
+		return nil
+	}
+	j.claim.enforceTimeLimit()
+	return j.claim.check()
+}
+
+// SetResult adds a key to write atomically with the acknowledgement. Nothing is written if the attempt fails or the claim
+// is lost.
+func (j *Job[T]) SetResult(key string, value []byte) {
+	if j.claim == nil {
+		return
+	}
+	j.claim.s.lock()
+	defer j.claim.s.unlock()
+	if j.claim.results == nil {
+		j.claim.results = map[string][]byte{}
+	}
+	j.claim.results[key] = bytes.Clone(value)
+}
+
+// wireJob is the message Job.
+type wireJob struct {
+	ID, Text, Group, Key string
+	Data                 []byte
+	Token                int64 `json:"fencing_token,string"`
+	Attempt              int
+	LastError            string `json:"last_error"`
+}
+
+func (w wireJob) content() []byte {
+	if w.Data != nil {
+		return w.Data
+	}
+	return []byte(w.Text)
+}
+
+// jobFailure is a handler's error that overrides the queue's retry policy.
+type jobFailure struct {
+	error
+	permanent bool
+	delay     time.Duration
+}
+
+func (f *jobFailure) Unwrap() error { return f.error }
+
+var errNoReason = errors.New("the handler gave no reason")
+
+// Permanent wraps the error of a handler, so that the job is dead-lettered without further attempts.
+func Permanent(err error) error { return &jobFailure{error: cmp.Or(err, errNoReason), permanent: true} }
+
+// RetryIn wraps the error of a handler, so that the next attempt follows after delay instead of the queue's backoff.
+func RetryIn(delay time.Duration, err error) error {
+	return &jobFailure{error: cmp.Or(err, errNoReason), delay: max(delay, 0)}
+}

@@ -1,0 +1,65 @@
+package baton
+
+import "context"
+
+// WithLock acquires a lock, calls work, and releases the lock after work has returned or panicked. The context of work is
+// cancelled when the lock is lost or ctx ends.
+//
+// WithLock returns the error of the acquisition or of work. If the lock was lost at any time, the error also matches
+// [ErrLost], even if work returned nil.
+func (c *Client) WithLock(ctx context.Context, name string, work func(context.Context, *Hold) error, options ...AcquireOption) error {
+	return c.acquisition("lock", name, options...).run(ctx, work)
+}
+
+// Lock waits for a lock in FIFO order. The caller must call [Hold.Release]. The context limits only the wait: at its
+// deadline, Lock fails with [ErrBusy].
+//
+// Locks are not reentrant, and goroutines that share a client exclude each other.
+func (c *Client) Lock(ctx context.Context, name string, options ...AcquireOption) (*Hold, error) {
+	return c.acquisition("lock", name, options...).hold(ctx)
+}
+
+// TryLock is like [Client.Lock], but fails with [ErrBusy] instead of waiting.
+func (c *Client) TryLock(ctx context.Context, name string, options ...AcquireOption) (*Hold, error) {
+	return c.acquisition("lock", name, options...).try().hold(ctx)
+}
+
+// Semaphore is a cluster-wide counting semaphore.
+type Semaphore struct {
+	c     *Client
+	name  string
+	limit int
+}
+
+// Semaphore returns the semaphore with this name. The limit applies only if the semaphore has none yet; see
+// [Semaphore.SetLimit].
+func (c *Client) Semaphore(name string, limit int) *Semaphore { return &Semaphore{c, name, limit} }
+
+func (s *Semaphore) acquisition(options []AcquireOption) *acquisition {
+	a := s.c.acquisition("semaphore", s.name, options...)
+	a.fields["limit"] = s.limit
+	if err := checkPositive("the semaphore's limit", s.limit); err != nil {
+		a.invalid = err
+	}
+	return a
+}
+
+// With holds permits while work runs, like [Client.WithLock].
+func (s *Semaphore) With(ctx context.Context, work func(context.Context, *Hold) error, options ...AcquireOption) error {
+	return s.acquisition(options).run(ctx, work)
+}
+
+// Acquire waits for permits, like [Client.Lock]. It fails with [ErrConflict] if [Permits] exceeds the limit.
+func (s *Semaphore) Acquire(ctx context.Context, options ...AcquireOption) (*Hold, error) {
+	return s.acquisition(options).hold(ctx)
+}
+
+// TryAcquire is like [Semaphore.Acquire], but fails with [ErrBusy] instead of waiting.
+func (s *Semaphore) TryAcquire(ctx context.Context, options ...AcquireOption) (*Hold, error) {
+	return s.acquisition(options).try().hold(ctx)
+}
+
+// SetLimit changes the total number of permits. Lowering it does not revoke permits that are held.
+func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
+	return s.c.t.write(ctx, "/v1/semaphore/limit", object{"semaphore": s.name, "limit": limit}, nil)
+}

@@ -1,0 +1,68 @@
+package baton
+
+import (
+	"context"
+	"time"
+)
+
+// QueuePolicy holds the settings that are stored with a queue. A zero value selects the default.
+type QueuePolicy struct {
+	// Attempts is the number of attempts after which a job is dead-lettered. Default: 25 for [Work].
+	Attempts int
+	// Backoff is the delay after the first failed attempt. It doubles with each further attempt. Default: 1 s.
+	Backoff time.Duration
+	// BackoffMax limits the backoff before jitter. Default: 10 minutes.
+	BackoffMax time.Duration
+	// JitterPercent is the random variation of the backoff, from 0 to 100. Default (nil): 25.
+	JitterPercent *int
+	// TimeLimit is the maximum duration of an attempt. Default: unlimited for [Work].
+	TimeLimit time.Duration
+	// Capacity is the maximum number of jobs, not counting dead-lettered ones. Default: unlimited.
+	Capacity int64
+	// DeadRetention is how long a dead-lettered job is kept. Default: until it is revived or discarded.
+	DeadRetention time.Duration
+	// Concurrency is the maximum number of jobs that all workers together claim at a time. Default: unlimited.
+	Concurrency int
+}
+
+type wirePolicy struct {
+	Attempts      int   `json:"attempts,omitempty"`
+	Backoff       int64 `json:"backoff_ms,omitempty,string"`
+	BackoffMax    int64 `json:"backoff_max_ms,omitempty,string"`
+	JitterPercent *int  `json:"jitter_percent,omitempty"`
+	TimeLimit     int64 `json:"time_limit_ms,omitempty"`
+	Capacity      int64 `json:"capacity,omitempty,string"`
+	DeadRetention int64 `json:"dead_retention_ms,omitempty,string"`
+	Concurrency   int   `json:"concurrency,omitempty"`
+}
+
+func (p QueuePolicy) toWire() wirePolicy {
+	return wirePolicy{
+		p.Attempts, millis(p.Backoff), millis(p.BackoffMax), p.JitterPercent,
+		millis(p.TimeLimit), p.Capacity, millis(p.DeadRetention), p.Concurrency,
+	}
+}
+
+func (w wirePolicy) toPolicy() QueuePolicy {
+	return QueuePolicy{
+		w.Attempts, fromMillis(w.Backoff), fromMillis(w.BackoffMax), w.JitterPercent,
+		fromMillis(w.TimeLimit), w.Capacity, fromMillis(w.DeadRetention), w.Concurrency,
+	}
+}
+
+// SetPolicy stores the settings that are not zero, keeps the others, and returns the whole policy. The policy also applies
+// to jobs that are already queued.
+func (q *Queue) SetPolicy(ctx context.Context, policy QueuePolicy) (QueuePolicy, error) {
+	return q.storePolicy(ctx, policy, false)
+}
+
+// ReplacePolicy is like [Queue.SetPolicy], but restores the default of each setting that is zero.
+func (q *Queue) ReplacePolicy(ctx context.Context, policy QueuePolicy) (QueuePolicy, error) {
+	return q.storePolicy(ctx, policy, true)
+}
+
+func (q *Queue) storePolicy(ctx context.Context, policy QueuePolicy, reset bool) (QueuePolicy, error) {
+	var response struct{ Policy wirePolicy }
+	err := q.c.t.write(ctx, "/v1/queue/policy", object{"queue": q.name, "policy": policy.toWire(), "reset": reset}, &response)
+	return response.Policy.toPolicy(), err
+}

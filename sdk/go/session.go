@@ -1,0 +1,287 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// closeTimeout limits CloseSession. If the call fails, the session expires instead.
+const closeTimeout = 5 * time.Second
+
+// session is a lease that the client renews, with the holds and claims that depend on it.
+type session struct {
+	t          *transport
+	background *taskGroup
+	id         string
+	ttl        time.Duration
+
+	ctx    context.Context // ends with the session; the cause is the loss
+	cancel context.CancelCauseFunc
+
+	releaseDue chan struct{}
+	closeOnce  sync.Once
+	closeErr   error
+
+	mu       sync.Mutex
+	deadline instant
+	lastID   uint64
+	holds    map[uint64]*Hold
+	claims   map[claimID]*claim
+	// users counts the holds and claims that the application has not finished with.
+	users int
+	// unreleased lists the holds whose release has yet to be delivered.
+	unreleased []uint64
+}
+
+// renewalTimeout is short enough for several attempts before the deadline.
+func renewalTimeout(ttl time.Duration) time.Duration { return min(ttl/5, firstAttemptTimeout) }
+
+func openSession(t *transport, background *taskGroup, ttl time.Duration, label string) (*session, error) {
+	var response struct {
+		Session int64 `json:",string"`
+		TTL     int64 `json:"ttl_ms"`
+		Safe    int64 `json:"safe_ms"`
+	}
+	body := object{"ttl_ms": millis(ttl), "label": label}
+	sent, err := t.call(t.ctx, request{path: "/v1/session/open", body: body, lane: laneRenewal}, &response)
+	if err != nil {
+		return nil, err
+	}
+	if response.Session == 0 || response.TTL <= 0 || response.Safe <= 0 {
+		return nil, newError(ErrUnavailable, "the response to /v1/session/open has no session; check that the endpoints are Baton members")
+	}
+	s := &session{
+		t:          t,
+		background: background,
+		id:         strconv.FormatInt(response.Session, 10),
+		ttl:        fromMillis(response.TTL),
+		releaseDue: make(chan struct{}, 1),
+		deadline:   sent.add(fromMillis(response.Safe)),
+		holds:      map[uint64]*Hold{},
+		claims:     map[claimID]*claim{},
+	}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	background.start(func() { s.renew(sent) })
+	background.start(s.enforceDeadline)
+	background.start(s.watch)
+	background.start(s.retryReleases)
+	return s, nil
+}
+
+// lock locks the session and ends it if its deadline has passed. All state is therefore as current as the clock.
+func (s *session) lock() {
+	s.mu.Lock()
+	if s.deadline.remaining() <= 0 && s.ctx.Err() == nil {
+		s.endLocked(lostError(LossRenewalFailed, "the session was not renewed before its deadline"))
+	}
+}
+
+func (s *session) unlock() { s.mu.Unlock() }
+
+func (s *session) alive() bool {
+	s.lock()
+	defer s.unlock()
+	return s.ctx.Err() == nil
+}
+
+// end loses all holds and claims, and stops the renewals.
+func (s *session) end(loss *Error) {
+	s.lock()
+	defer s.unlock()
+	s.endLocked(loss)
+}
+
+func (s *session) endLocked(loss *Error) {
+	if s.ctx.Err() != nil {
+		return
+	}
+	s.cancel(loss)
+	for _, h := range s.holds {
+		h.loseLocked(loss)
+	}
+	for _, c := range s.claims {
+		c.loseLocked(loss)
+	}
+	s.closeIfUnusedLocked()
+}
+
+// leaveLocked ends one use of the session.
+func (s *session) leaveLocked() {
+	s.users--
+	s.closeIfUnusedLocked()
+}
+
+// closeIfUnusedLocked closes an ended session once no work relies on it. Closing earlier would release under running work.
+func (s *session) closeIfUnusedLocked() {
+	if s.users == 0 && s.ctx.Err() != nil {
+		s.background.start(func() { _ = s.close() })
+	}
+}
+
+func (s *session) close() error {
+	s.closeOnce.Do(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		defer cancel()
+		req := request{path: "/v1/session/close", body: object{"session": s.id}, lane: laneRenewal}
+		_, s.closeErr = s.t.call(ctx, req, nil)
+	})
+	return s.closeErr
+}
+
+// call sends a call that is pointless after the session has ended, and ends the session if the server no longer has it.
+func (s *session) call(ctx context.Context, req request, out any) (instant, error) {
+	ctx, cancel := alsoUntil(ctx, s.ctx)
+	defer cancel()
+	sent, err := s.t.call(ctx, req, out)
+	s.endIfExpired(err)
+	return sent, err
+}
+
+func (s *session) endIfExpired(err error) {
+	if e := detailsOf(err); e.Reason == reasonSessionExpired {
+		s.end(&e)
+	}
+}
+
+// deliver retries a call for as long as the session lives, unless the server rejects it for good.
+func (s *session) deliver(req request, out any) error {
+	req.persistent = true
+	for retries := 0; ; retries++ {
+		_, err := s.call(s.ctx, req, out)
+		switch {
+		case err == nil:
+			return nil
+		case !s.alive():
+			return context.Cause(s.ctx)
+		case !isRetriable(err):
+			return err
+		}
+		sleep(s.ctx, backoff(retries))
+	}
+}
+
+// keepTrying repeats a background task until the session ends. It logs the first failure of each series.
+func (s *session) keepTrying(failure string, task func() error) {
+	for failures := 0; s.alive(); {
+		err := task()
+		if err == nil {
+			failures = 0
+			continue
+		}
+		if failures == 0 && s.alive() {
+			s.t.log.Warn(failure, "session", s.id, "error", err)
+		}
+		sleep(s.ctx, min(backoff(failures), s.ttl/10))
+		failures++
+	}
+}
+
+func (s *session) renew(sent instant) {
+	req := request{
+		path:           "/v1/session/renew",
+		body:           object{"session": s.id},
+		lane:           laneRenewal,
+		attemptTimeout: renewalTimeout(s.ttl),
+		persistent:     true,
+	}
+	s.keepTrying("baton: cannot renew the session", func() error {
+		// After a pause beyond the deadline, a renewal would only delay the successors.
+		if !sleepUntil(s.ctx, sent.add(s.ttl/3)) || !s.alive() {
+			return nil
+		}
+		var response struct {
+			Safe int64 `json:"safe_ms"`
+		}
+		renewed, err := s.call(s.ctx, req, &response)
+		if err != nil {
+			return err
+		}
+		sent = renewed
+		s.lock()
+		defer s.unlock()
+		s.deadline = max(s.deadline, sent.add(fromMillis(response.Safe)))
+		return nil
+	})
+}
+
+// enforceDeadline signals the loss on time, even while a renewal is blocked.
+func (s *session) enforceDeadline() {
+	for s.ctx.Err() == nil {
+		s.lock()
+		deadline := s.deadline
+		s.unlock()
+		sleepUntil(s.ctx, deadline)
+	}
+	if loss := context.Cause(s.ctx); !errors.Is(loss, ErrClosed) {
+		s.t.log.Warn("baton: the session has ended, and its holds are lost", "session", s.id, "error", loss)
+	}
+}
+
+type sessionUpdate struct {
+	Holds  []holdStatus
+	Claims *claimList
+}
+
+func (s *session) watch() {
+	body, keepalive := object{"session": s.id}, min(s.ttl/3, keepaliveInterval)
+	s.keepTrying("baton: cannot watch the session", func() error {
+		for update, err := range stream[sessionUpdate](s.ctx, s.t, "/v1/session/watch", body, keepalive) {
+			if err != nil {
+				s.endIfExpired(err)
+				return err
+			}
+			s.apply(update)
+		}
+		return nil
+	})
+}
+
+func (s *session) apply(update sessionUpdate) {
+	s.lock()
+	defer s.unlock()
+	for _, status := range update.Holds {
+		if h := s.holds[status.ID]; h != nil {
+			h.streamed = true
+			h.applyLocked(status)
+		}
+	}
+	if update.Claims != nil {
+		s.loseUnlistedClaimsLocked(*update.Claims)
+	}
+}
+
+func (s *session) releaseRequest(id uint64) request {
+	return request{path: "/v1/session/release", body: object{"session": s.id, "id": id}}
+}
+
+// releaseLater hands a release to the background. Without it, the hold would last as long as the session is renewed.
+func (s *session) releaseLater(id uint64) {
+	s.lock()
+	defer s.unlock()
+	s.unreleased = append(s.unreleased, id)
+	notify(s.releaseDue)
+}
+
+func (s *session) retryReleases() {
+	s.keepTrying("baton: cannot release a hold", func() error {
+		select {
+		case <-s.ctx.Done():
+		case <-s.releaseDue:
+		}
+		s.lock()
+		ids := s.unreleased
+		s.unreleased = nil
+		s.unlock()
+		var failure error
+		for _, id := range ids {
+			if err := s.deliver(s.releaseRequest(id), nil); err != nil {
+				s.releaseLater(id)
+				failure = err
+			}
+		}
+		return failure
+	})
+}

@@ -1,0 +1,190 @@
+package baton_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"baton.example/baton"
+	"baton.example/baton/batontest"
+)
+
+func TestAHoldOutlastsItsTTLAndBrokenConnections(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	h := must(p.client(t, baton.Options{TTL: shortTTL}).Lock(ctx, "a"))(t)
+	p.CloseClientConnections()
+	eventually(t, "more than a TTL has passed", func() bool { return p.count("/v1/session/renew") > 4 })
+	ok(t, h.Put(ctx, "k", nil))
+}
+
+func TestACutOffHolderIsToldBeforeTheSuccessorAcquires(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.set("/v1/session/renew", hang)
+	p.set("/v1/session/watch", hang)
+	c := p.client(t, baton.Options{TTL: shortTTL})
+	h := must(c.Lock(ctx, "a"))(t)
+
+	must(s.Client.Lock(ctx, "a"))(t)
+	isLost(t, context.Cause(h.Context()), baton.LossRenewalFailed)
+
+	// The session is closed only after the work has ended.
+	equal(t, p.count("/v1/session/close"), 0)
+	isLost(t, h.Release(ctx), baton.LossRenewalFailed)
+	eventually(t, "the session is closed", func() bool { return p.count("/v1/session/close") > 0 })
+}
+
+func TestAWaiterRejoinsWithANewSession(t *testing.T) {
+	ctx, s := start(t)
+	holder := must(s.Client.Lock(ctx, "a"))(t)
+	c := s.NewClient(baton.Options{})
+	other := must(c.Lock(ctx, "b"))(t)
+	waiter := async(func() error { return c.WithLock(ctx, "a", nothing) })
+	awaitLine(t, s, "a", 2)
+
+	revokeSession(t, s, line(t, s, "a")[1].Session)
+	receive(t, other.Context().Done())
+	isLost(t, other.Check(), baton.LossSessionExpired)
+	awaitLine(t, s, "a", 2)
+	ok(t, holder.Release(ctx))
+	ok(t, receive(t, waiter))
+}
+
+func TestTheLossOfAnOldSessionDoesNotEndTheNewOne(t *testing.T) {
+	ctx, s := start(t)
+	old := must(s.Client.Lock(ctx, "a"))(t)
+	revokeSession(t, s, line(t, s, "a")[0].Session)
+	receive(t, old.Context().Done())
+
+	current := must(s.Client.Lock(ctx, "b"))(t)
+	is(t, errorOf(s.Client.Lock(old.Context(), "c")), baton.ErrLost)
+	ok(t, current.Check())
+}
+
+func TestAWaiterOutlastsAnOutageLongerThanTheCallTimeout(t *testing.T) {
+	ctx, s := start(t)
+	holder := must(s.Client.Lock(ctx, "a"))(t)
+	p := newProxy(t, s)
+	c := p.client(t, baton.Options{TTL: shortTTL, Timeout: 2 * time.Second})
+	waiter := async(func() error { return c.WithLock(ctx, "a", nothing) })
+	awaitLine(t, s, "a", 2)
+
+	p.set("/v1/session/open", badGateway)
+	p.set("/v1/session/renew", badGateway)
+	eventually(t, "opening a session has timed out", func() bool { return p.count("/v1/session/open") > 12 })
+	p.set("/v1/session/open", nil)
+	p.set("/v1/session/renew", nil)
+	ok(t, holder.Release(ctx))
+	ok(t, receive(t, waiter))
+}
+
+func TestALostResponseToAcquireOrReleaseHasOneEffect(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.once("/v1/session/acquire", loseResponse)
+	p.once("/v1/session/release", loseResponse)
+	h := must(p.client(t, baton.Options{}).TryLock(ctx, "a"))(t)
+	equal(t, len(line(t, s, "a")), 1)
+	ok(t, h.Release(ctx))
+	equal(t, len(line(t, s, "a")), 0)
+}
+
+func TestADelayedTryDoesNotAcquireAfterItsRetryWasBusy(t *testing.T) {
+	ctx, s := start(t)
+	holder := must(s.Client.Lock(ctx, "a"))(t)
+	p := newProxy(t, s)
+	delayed := make(chan func(), 1)
+	p.once("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		body, _ := io.ReadAll(r.Body)
+		delayed <- func() {
+			forward.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(r.Method, r.RequestURI, bytes.NewReader(body)))
+		}
+		badGateway(w, r, forward)
+	})
+	is(t, errorOf(p.client(t, baton.Options{}).TryLock(ctx, "a")), baton.ErrBusy)
+	ok(t, holder.Release(ctx))
+
+	receive(t, delayed)()
+	equal(t, len(line(t, s, "a")), 0)
+}
+
+func TestAnUndeliveredReleaseIsRetriedInTheBackground(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	c := p.client(t, baton.Options{})
+	h, kept := must(c.Lock(ctx, "a"))(t), must(c.Lock(ctx, "b"))(t)
+	p.set("/v1/session/release", badGateway)
+	short, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	ok(t, h.Release(short))
+	equal(t, len(line(t, s, "a")), 1)
+
+	p.set("/v1/session/release", nil)
+	awaitLine(t, s, "a", 0)
+	ok(t, kept.Check())
+}
+
+func TestCloseLosesTheHoldsAndEndsAllCalls(t *testing.T) {
+	ctx, s := start(t)
+	c := s.Client
+	h := must(c.Lock(ctx, "a"))(t)
+	waiter := async(func() error { return errorOf(c.Lock(ctx, "a")) })
+	awaitLine(t, s, "a", 2)
+
+	ok(t, c.Close())
+	equal(t, len(line(t, s, "a")), 0)
+	is(t, context.Cause(h.Context()), baton.ErrLost)
+	is(t, h.Release(ctx), baton.ErrLost)
+	is(t, receive(t, waiter), baton.ErrClosed)
+	is(t, errorOf(c.Lock(ctx, "a")), baton.ErrClosed)
+	is(t, errorOf(c.Put(ctx, "k", nil)), baton.ErrClosed)
+	is(t, c.Lead(ctx, "e", "", nothing), baton.ErrClosed)
+	ok(t, c.Close())
+}
+
+// clientGoroutines counts the goroutines of the SDK and of HTTP client connections.
+func clientGoroutines() int {
+	stacks := make([]byte, 16<<20)
+	count := 0
+	for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+		if strings.Contains(stack, "baton.example/baton.") || strings.Contains(stack, "net/http.(*persistConn)") {
+			count++
+		}
+	}
+	return count
+}
+
+// This test counts the goroutines of the process, so it is not parallel.
+func TestManyHoldsShareFewGoroutinesAndConnectionsAndCloseLeavesNone(t *testing.T) {
+	ctx, s := testContext(t), batontest.Start(t)
+	p := newProxy(t, s)
+	c := p.client(t, baton.Options{TTL: time.Minute, Timeout: patience})
+	var results []<-chan error
+	for i := range 1000 {
+		results = append(results, async(func() error { return errorOf(c.Lock(ctx, fmt.Sprint("lock-", i))) }))
+	}
+	for _, result := range results {
+		ok(t, receive(t, result))
+	}
+	// The count includes the proxy's own connections to the server.
+	eventually(t, "few goroutines and connections remain", func() bool { return clientGoroutines() < 50 && p.connections.Load() <= 11 })
+
+	must(c.Service("s").Register(ctx, baton.Instance{Address: "h:1"}))(t)
+	must(baton.NewView(c.Config(ctx, "app/")))(t)
+	worker := async(func() error { return baton.Work(ctx, c.Queue("q"), acknowledge) })
+	awaitStats(ctx, t, c.Queue("q"), baton.QueueStats{IdleWorkers: 1})
+
+	ok(t, c.Close())
+	is(t, receive(t, worker), baton.ErrClosed)
+	eventually(t, "the connections are closed", func() bool { return p.connections.Load() == 0 })
+	p.upstream.CloseIdleConnections()
+	eventually(t, "the goroutines have exited", func() bool { return clientGoroutines() == 0 })
+}

@@ -1,0 +1,83 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"time"
+)
+
+// keepaliveInterval is the longest time between two messages of a healthy stream.
+const keepaliveInterval = 10 * time.Second
+
+// stream yields the messages of a server stream, and reopens it after a failure. The last item has an error, unless the
+// consumer stops first. Once a message has arrived, the stream outlasts any outage.
+func stream[M any](ctx context.Context, t *transport, path string, body object, keepalive time.Duration) iter.Seq2[M, error] {
+	return func(yield func(M, error) bool) {
+		ctx, cancel := alsoUntil(ctx, t.ctx)
+		defer cancel()
+		req := request{path: path, body: body, lane: laneLong, stream: true}
+		var none M
+		for {
+			var first M
+			x, err := t.retry(ctx, req, func(x *exchange) error {
+				first = none
+				return x.next(&first)
+			})
+			if err != nil {
+				yield(none, err)
+				return
+			}
+			req.persistent = true
+			err = consume(x, first, 2*keepalive+time.Second, yield)
+			switch reason := reasonOf(err); {
+			case err == nil:
+				return
+			case ctx.Err() != nil, reason == reasonUnauthenticated, reason == reasonOverloaded, errors.Is(err, io.EOF):
+				// The endpoint is not at fault, and the next call handles each of these.
+			case isRetriable(err):
+				t.failOver(x.route, err)
+			default:
+				yield(none, err)
+				return
+			}
+			sleep(ctx, backoff(0))
+		}
+	}
+}
+
+// consume yields the messages of one response until it fails. It returns nil if the consumer has stopped.
+func consume[M any](x *exchange, message M, silence time.Duration, yield func(M, error) bool) error {
+	defer x.close()
+	for {
+		// A slow consumer is not a silent server.
+		x.timer.Stop()
+		if !yield(message, nil) {
+			return nil
+		}
+		x.timer.Reset(silence)
+		var next M
+		if err := x.next(&next); err != nil {
+			return err
+		}
+		message = next
+	}
+}
+
+// awaitMessage reads a stream until done accepts a message. A wait that reaches the deadline of ctx fails with [ErrBusy].
+func awaitMessage[M any](ctx context.Context, t *transport, path string, body object, busy string, done func(M) bool) error {
+	waiting := false
+	for message, err := range stream[M](ctx, t, path, body, keepaliveInterval) {
+		switch {
+		case err != nil && waiting:
+			return waitError(err, "%s", busy)
+		case err != nil:
+			return err
+		case done(message):
+			return nil
+		}
+		waiting = true
+	}
+	panic("baton: a stream ended without an error")
+}

@@ -1,0 +1,152 @@
+package baton
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+)
+
+// object is a JSON request body.
+type object map[string]any
+
+// encode returns the JSON form of a request. It rejects invalid UTF-8, which encoding/json would silently replace, so
+// that two different names would refer to one resource.
+func encode(body object) ([]byte, error) {
+	if err := checkText("request", body); err != nil {
+		return nil, err
+	}
+	return json.Marshal(body)
+}
+
+func checkText(field string, value any) error {
+	switch value := value.(type) {
+	case string:
+		if !utf8.ValidString(value) {
+			return newError(ErrInvalid, "%s %q must be valid UTF-8", field, value)
+		}
+	case []string:
+		return checkEach(field, value)
+	case []object:
+		return checkEach(field, value)
+	case object:
+		for name, member := range value {
+			if err := checkText(name, member); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func checkEach[T any](field string, values []T) error {
+	for _, value := range values {
+		if err := checkText(field, value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// The server's reasons that the client acts on.
+const (
+	reasonAlreadyApplied  = "ALREADY_APPLIED"
+	reasonAuthNotEnabled  = "AUTH_NOT_ENABLED"
+	reasonBusy            = "BUSY"
+	reasonNotHeld         = "NOT_HELD"
+	reasonOverloaded      = "OVERLOADED"
+	reasonSessionExpired  = "SESSION_EXPIRED"
+	reasonStaleHoldID     = "STALE_HOLD_ID"
+	reasonSuperseded      = "SUPERSEDED"
+	reasonUnauthenticated = "UNAUTHENTICATED"
+	reasonUnsupported     = "UNSUPPORTED"
+)
+
+// kindOfReason omits the reasons that leave the outcome unknown, such as INTERNAL and those of future releases.
+var kindOfReason = map[string]error{
+	"AUTH_FAILED":         ErrDenied,
+	"CONFLICT":            ErrConflict,
+	"DEADLOCK":            ErrDeadlock,
+	"INVALID_ARGUMENT":    ErrInvalid,
+	"NOT_FOUND":           ErrNotFound,
+	reasonAlreadyApplied:  nil,
+	reasonAuthNotEnabled:  ErrDenied,
+	reasonStaleHoldID:     ErrConflict,
+	"PERMISSION_DENIED":   ErrDenied,
+	"QUEUE_FULL":          ErrQueueFull,
+	"QUOTA_EXCEEDED":      ErrQuotaExceeded,
+	reasonBusy:            ErrBusy,
+	reasonNotHeld:         ErrLost,
+	reasonOverloaded:      ErrUnavailable,
+	reasonSessionExpired:  ErrLost,
+	reasonUnauthenticated: ErrDenied,
+	"UNAVAILABLE":         ErrUnavailable,
+	reasonUnsupported:     ErrUnsupported,
+}
+
+// reasonOfCode interprets the gRPC status code of a member that runs a release without reasons.
+var reasonOfCode = map[int]string{
+	3:  "INVALID_ARGUMENT",
+	5:  "NOT_FOUND",
+	7:  "PERMISSION_DENIED",
+	8:  "QUOTA_EXCEEDED",
+	9:  "CONFLICT",
+	11: "CONFLICT",
+	12: reasonUnsupported,
+	16: reasonUnauthenticated,
+}
+
+type wireError struct {
+	Code    int
+	Message string
+	Reason  string
+}
+
+func (w wireError) toError() *Error {
+	e := &Error{Kind: ErrOutcomeUnknown, Message: w.Message, Reason: cmp.Or(w.Reason, reasonOfCode[w.Code], "INTERNAL")}
+	if kind, known := kindOfReason[e.Reason]; known {
+		e.Kind = kind
+	}
+	switch e.Reason {
+	case reasonSessionExpired:
+		e.Code = LossSessionExpired
+	case reasonNotHeld:
+		e.Code = LossReleased
+	}
+	return e
+}
+
+// parseFailure interprets a response whose status is not 200. The result is an [*Error] only if Baton sent the response.
+func parseFailure(path string, status int, body []byte) error {
+	var unary wireError
+	var stream struct{ Error wireError }
+	// Each body has only one of the two shapes, and a proxy's body has neither.
+	_, _ = json.Unmarshal(body, &unary), json.Unmarshal(body, &stream)
+	failure := unary
+	if stream.Error != (wireError{}) {
+		failure = stream.Error
+	}
+	const lastGRPCCode = 16
+	switch {
+	case failure.Reason == "" && status == http.StatusNotFound && strings.HasPrefix(path, "/v1/"):
+		return wireError{Reason: reasonUnsupported, Message: "the server does not serve " + path + "; upgrade it"}.toError()
+	case failure.Code >= 1 && failure.Code <= lastGRPCCode:
+		return failure.toError()
+	}
+	return fmt.Errorf("HTTP status %d: %.100q", status, body)
+}
+
+// wireLoss is the message Lost.
+type wireLoss struct {
+	Reason string
+	Code   LossCode
+}
+
+func (w wireLoss) toError() *Error { return lostError(w.Code, w.Reason) }
+
+// wireHeader is the header of an etcd response.
+type wireHeader struct {
+	Revision int64 `json:",string"`
+}

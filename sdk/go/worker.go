@@ -1,0 +1,307 @@
+package baton
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	defaultAttempts = 25
+	claimBatchMax   = 60
+)
+
+// A WorkOption configures [Work].
+type WorkOption func(*worker) error
+
+// Concurrency sets the maximum number of handlers that run at a time. Default: 1.
+func Concurrency(n int) WorkOption {
+	return func(w *worker) error {
+		w.concurrency = n
+		return checkPositive("Concurrency", n)
+	}
+}
+
+// Attempts sets the number of attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25.
+func Attempts(n int) WorkOption {
+	return func(w *worker) error {
+		w.attempts = n
+		return checkPositive("Attempts", n)
+	}
+}
+
+// Grace sets how long a stopping worker waits before it cancels the contexts of its handlers. Default: 30 s.
+func Grace(d time.Duration) WorkOption {
+	return func(w *worker) error {
+		w.grace = d
+		return checkNotNegative("Grace", d)
+	}
+}
+
+// TimeLimit sets the maximum duration of an attempt. The handler's context is then cancelled, and the attempt fails once
+// the handler has returned. Default: that of the queue's policy, or unlimited.
+func TimeLimit(d time.Duration) WorkOption {
+	return func(w *worker) error {
+		w.timeLimit = d
+		return checkNotNegative("TimeLimit", d)
+	}
+}
+
+// OnError sets a function that receives each error that the worker survives, such as that of a handler, or [ErrLost] for a
+// refused acknowledgement. Several goroutines may call it at once. Default: log a warning.
+func OnError(report func(error)) WorkOption {
+	return func(w *worker) error {
+		w.onError = report
+		return nil
+	}
+}
+
+func checkNotNegative(name string, d time.Duration) error {
+	if d < 0 {
+		return newError(ErrInvalid, "%s is %v, but must not be negative", name, d)
+	}
+	return nil
+}
+
+// Work claims the jobs of a queue and calls handler for each, until ctx ends. It outlasts outages and session losses.
+//
+// If the handler returns nil, the job is acknowledged. After an error or a panic, the job is retried with backoff; see also
+// [Permanent] and [RetryIn]. A payload that cannot be decoded is dead-lettered. The handler's context has the values of ctx,
+// and is cancelled with a cause that matches [ErrLost] when the handler should stop. Delivery is at least once, so the
+// handler must be idempotent.
+//
+// When ctx ends, Work claims nothing new and gives the handlers a [Grace] period. It then cancels their contexts, and
+// returns each job whose handler gives up with an error to the queue, without counting the attempt. Work returns after
+// all handlers have: with nil, with [ErrClosed] if the client was closed, or with an error that retrying does not fix,
+// such as [ErrDenied].
+func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *Job[T]) error, options ...WorkOption) error {
+	w := &worker{Queue: q, concurrency: 1, grace: 30 * time.Second}
+	w.handle = func(m wireJob, c *claim) error {
+		job := &Job[T]{ID: m.ID, Token: m.Token, Attempt: m.Attempt, LastError: m.LastError, Group: m.Group, Key: m.Key, claim: c}
+		if err := decodePayload(m.content(), &job.Payload); err != nil {
+			return Permanent(err)
+		}
+		return handler(c.ctx, job)
+	}
+	for _, option := range options {
+		if err := option(w); err != nil {
+			return err
+		}
+	}
+	return w.run(ctx)
+}
+
+type worker struct {
+	*Queue
+	handle                func(wireJob, *claim) error
+	concurrency, attempts int
+	grace, timeLimit      time.Duration
+	onError               func(error)
+
+	slots    semaphore
+	handlers sync.WaitGroup
+	policy   atomic.Pointer[QueuePolicy] // nil before the first response
+	// graceOver ends when the handlers of a stopping worker must give up.
+	graceOver context.Context
+}
+
+func (w *worker) run(ctx context.Context) error {
+	stopping, end, err := w.c.beginWork(ctx)
+	if err != nil {
+		return err
+	}
+	defer end()
+	stopping, stop := context.WithCancel(stopping)
+	graceOver, endGrace := context.WithCancel(context.Background())
+	w.slots, w.graceOver = make(semaphore, w.concurrency), graceOver
+
+	// The grace period runs while the last poll is being abandoned.
+	var timer sync.WaitGroup
+	timer.Add(1)
+	go func() {
+		defer timer.Done()
+		<-stopping.Done()
+		sleep(graceOver, w.grace)
+		endGrace()
+	}()
+	err = w.claimJobs(stopping)
+	stop()
+	w.handlers.Wait()
+	endGrace()
+	timer.Wait()
+	if err == nil && ctx.Err() == nil {
+		return closedError()
+	}
+	return err
+}
+
+// claimJobs polls until ctx ends, or until an error that retrying does not fix.
+func (w *worker) claimJobs(ctx context.Context) error {
+	for failures := 0; w.slots.acquire(ctx) == nil && ctx.Err() == nil; {
+		// Only this goroutine takes slots, so the free ones stay free.
+		w.slots.release()
+		err := w.poll(ctx, min(cap(w.slots)-len(w.slots), claimBatchMax))
+		switch kind := detailsOf(err).Kind; {
+		case err == nil, ctx.Err() != nil:
+			failures = 0
+		case kind == ErrDenied, kind == ErrInvalid, kind == ErrUnsupported:
+			return err
+		default:
+			w.report(err)
+			sleep(ctx, backoff(failures))
+			failures++
+		}
+	}
+	return nil
+}
+
+type pollResponse struct {
+	Jobs   []wireJob
+	Policy wirePolicy
+}
+
+// poll claims up to most jobs and starts their handlers.
+func (w *worker) poll(ctx context.Context, most int) error {
+	s, err := w.c.session(ctx)
+	if err != nil {
+		return err
+	}
+	body := object{"queue": w.name, "session": s.id, "client_renews": true, "value": w.c.label, "most": 0}
+	req := request{path: "/v1/queue/next", body: body}
+	// The first call claims nothing, because the limit on attempts depends on the policy that it returns.
+	if w.policy.Load() != nil {
+		body["most"], body["wait_ms"], body["attempts"] = most, millis(longPoll), w.attemptLimit()
+		req.id, req.lane, req.wait, req.persistent = newRequestID(), laneLong, longPoll, true
+	}
+	var response pollResponse
+	if _, err = s.call(ctx, req, &response); err != nil {
+		if !s.alive() {
+			return context.Cause(s.ctx)
+		}
+		if req.id == "" || !detailsOf(err).inDoubt {
+			return err
+		}
+		// The poll may have claimed jobs, which would stay claimed for as long as the session lives.
+		body["abandon"], req.wait, response = true, 0, pollResponse{}
+		if failure := s.deliver(req, &response); failure != nil {
+			w.report(fmt.Errorf("cannot abandon a poll: %w", failure))
+			return err
+		}
+	}
+	policy := response.Policy.toPolicy()
+	w.policy.Store(&policy)
+	for _, job := range response.Jobs {
+		_ = w.slots.acquire(context.Background())
+		c := s.newClaim(context.WithoutCancel(ctx), claimID{w.name, job.ID, job.Token}, cmp.Or(w.timeLimit, policy.TimeLimit))
+		w.handlers.Add(1)
+		go w.process(ctx, job, c)
+	}
+	return err
+}
+
+// attemptLimit returns the attempts field of a request, in which 0 selects the policy's limit.
+func (w *worker) attemptLimit() int {
+	if w.attempts == 0 && w.policy.Load().Attempts == 0 {
+		return defaultAttempts
+	}
+	return w.attempts
+}
+
+// dismissal is the loss that signals a handler at the end of the grace period. The job is still claimed.
+func dismissal() *Error { return lostError(LossClaimEnded, "the worker is stopping") }
+
+// process runs the handler of a job and reports the outcome.
+func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
+	defer w.handlers.Done()
+	defer w.slots.release()
+	defer c.forget()
+
+	// This result remains if the handler calls runtime.Goexit.
+	result := errors.New("the handler exited its goroutine")
+	defer func() {
+		if value := recover(); value != nil {
+			result = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+		}
+		c.enforceTimeLimit()
+		w.conclude(c, result, c.finish(lostError(LossClaimEnded, "the handler has returned")))
+	}()
+	if stopping.Err() != nil {
+		c.lose(dismissal())
+	}
+	if loss := c.check(); loss != nil {
+		result = loss
+		return
+	}
+	defer context.AfterFunc(w.graceOver, func() { c.lose(dismissal()) })()
+	if c.timeLimit > 0 {
+		defer time.AfterFunc(c.timeLimit, c.exceedTimeLimit).Stop()
+	}
+	result = w.handle(job, c)
+}
+
+// conclude acknowledges, fails or returns a job, given the handler's result and the signal that the handler got.
+func (w *worker) conclude(c *claim, result, signal error) {
+	switch code := detailsOf(signal).Code; {
+	case code == LossTimeLimit:
+		w.fail(c, signal)
+	case signal != nil && code != LossClaimEnded:
+		w.reportJob(c, signal)
+	case result == nil:
+		w.acknowledge(c)
+	case signal != nil:
+		w.reportJob(c, c.settle("return", object{}))
+	default:
+		w.fail(c, result)
+	}
+}
+
+func (w *worker) acknowledge(c *claim) {
+	results := c.encodeResults()
+	err := c.settle("acknowledge", object{"results": results})
+	w.reportJob(c, err)
+	// A quota or a write guard can refuse the results. The job must not stay claimed.
+	if err != nil && (len(results) > 0 || !errors.Is(err, ErrLost)) {
+		if err := c.settle("fail", w.failure(err)); !errors.Is(err, ErrLost) {
+			w.reportJob(c, err)
+		}
+	}
+}
+
+func (w *worker) fail(c *claim, cause error) {
+	w.reportJob(c, cause)
+	w.reportJob(c, c.settle("fail", w.failure(cause)))
+}
+
+// failure returns the fields of a FailJob request.
+func (w *worker) failure(cause error) object {
+	body := object{"reason": strings.ToValidUTF8(fmt.Sprintf("%.1000v", cause), "?"), "attempts": w.attemptLimit()}
+	var override *jobFailure
+	switch {
+	case !errors.As(cause, &override):
+	case override.permanent:
+		body["attempts"] = 1
+	default:
+		body["retry_ms"] = millis(override.delay)
+	}
+	return body
+}
+
+func (w *worker) reportJob(c *claim, err error) {
+	if err != nil {
+		w.report(fmt.Errorf("job %s: %w", c.id.ID, err))
+	}
+}
+
+func (w *worker) report(err error) {
+	if w.onError != nil {
+		w.onError(err)
+		return
+	}
+	w.c.t.log.Warn("baton: worker error", "queue", w.name, "error", err)
+}
