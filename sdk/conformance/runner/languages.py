@@ -1,0 +1,35 @@
+"""The drivers, and what distinguishes their languages."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+SDK = Path(__file__).resolve().parents[2]
+
+
+@dataclass(frozen=True)
+class Language:
+    name: str
+    program: Path
+    arguments: tuple[str, ...] = ()
+    #: Option names are checked at run time, not by a compiler.
+    dynamic: bool = False
+    forks: bool = False
+    event_loop: bool = False
+    grpc: bool = False
+    #: The client starts with a random endpoint instead of the first.
+    starts_anywhere: bool = False
+    #: The runtime reads the clock through the C library, where libfaketime intercepts it.
+    libc_clock: bool = True
+
+
+LANGUAGES = (
+    Language("python", SDK / "python/driver/run", dynamic=True, forks=True),
+    Language("asyncio", SDK / "python/driver/run", ("--asyncio",), dynamic=True, forks=True, event_loop=True),
+    Language("go", SDK / "go/driver/run", libc_clock=False),
+    Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
+    Language("java", SDK / "java/driver/run"),
+    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, starts_anywhere=True),
+)
+
+#: Holds a lock for as long as a connection lasts. The runner's tests use it to show that the scenarios detect an unsafe client.
+UNSAFE = Language("unsafe", SDK / "conformance/tests/unsafe_driver.py")

@@ -1,0 +1,125 @@
+"""A TCP proxy between a driver and a member, which fails on demand."""
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from .system import HOST, free_port
+from .tls import Certificates
+from .waiting import now
+
+
+@dataclass(eq=False)
+class _Link:
+    client: asyncio.StreamWriter
+    member: asyncio.StreamWriter | None = None
+
+
+class Proxy:
+    """Forwards bytes to `target`. With `certificates` it terminates TLS, so that it can tell responses from handshakes."""
+
+    def __init__(self, target: int, certificates: Certificates | None = None) -> None:
+        self.port = free_port()
+        #: When the first connection was accepted.
+        self.first_accepted: float | None = None
+        #: Whether `swallow_response` has taken effect.
+        self.has_swallowed = False
+        self._target = target
+        self._certificates = certificates
+        self._socket = self._bind()
+        self._server: asyncio.Server | None = None
+        self._links: dict[_Link, asyncio.Task[None]] = {}
+        self._flowing = asyncio.Event()
+        self._flowing.set()
+        self._has_taken_effect: Callable[[], Awaitable[object]] | None = None
+
+    def _bind(self) -> socket.socket:
+        bound = socket.socket(proto=socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only if the protocol is explicit.
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        bound.bind((HOST, self.port))
+        return bound
+
+    async def listen(self) -> None:
+        """Starts to accept connections. Until then, the port refuses them."""
+        context = self._certificates.server_context() if self._certificates else None
+        self._server = await asyncio.start_server(self._accept, sock=self._socket, ssl=context)
+
+    def cut_off(self) -> None:
+        """Forwards nothing, on old and new connections. Neither side sees an error."""
+        self._flowing.clear()
+
+    def drop_member_side(self) -> None:
+        """Closes the connections to the member, and is silent towards the client."""
+        self.cut_off()
+        for link in self._links:
+            if link.member:
+                link.member.transport.abort()
+
+    def resume(self) -> None:
+        """Forwards again, beginning with the bytes that were held back."""
+        self._flowing.set()
+
+    def reset(self) -> None:
+        """Closes all connections, discarding the bytes that were held back, and forwards new ones."""
+        for link, task in self._links.items():
+            task.cancel()
+            _abort(link)
+        self.resume()
+
+    async def restart(self, downtime: float) -> None:
+        self.close()
+        self._socket = self._bind()
+        await asyncio.sleep(downtime)
+        await self.listen()
+
+    def swallow_response(self, has_taken_effect: Callable[[], Awaitable[object]]) -> None:
+        """Resets all connections instead of forwarding the first response that arrives after a request has taken effect."""
+        self.has_swallowed = False
+        self._has_taken_effect = has_taken_effect
+
+    def close(self) -> None:
+        self.reset()
+        if self._server:
+            self._server.close()
+        self._socket.close()
+
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.first_accepted = self.first_accepted or now()
+        link = _Link(writer)
+        self._links[link] = asyncio.create_task(self._serve(link, reader))
+        self._links[link].add_done_callback(lambda _: self._links.pop(link))
+
+    async def _serve(self, link: _Link, requests: asyncio.StreamReader) -> None:
+        await self._flowing.wait()
+        context = None
+        if self._certificates:
+            protocol = link.client.get_extra_info("ssl_object").selected_alpn_protocol()
+            context = self._certificates.client_context(protocol or "http/1.1")
+        try:
+            responses, link.member = await asyncio.open_connection(HOST, self._target, ssl=context)
+        except OSError:
+            _abort(link)
+            return
+        await asyncio.gather(self._copy(requests, link.member, inspect=False), self._copy(responses, link.client, inspect=True))
+
+    async def _copy(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, inspect: bool) -> None:
+        with contextlib.suppress(OSError):
+            while data := await source.read(1 << 16):
+                await self._flowing.wait()
+                if inspect and self._has_taken_effect and await self._has_taken_effect():
+                    self._has_taken_effect = None
+                    self.has_swallowed = True
+                    self.reset()
+                    return
+                sink.write(data)
+                await sink.drain()
+        await self._flowing.wait()
+        sink.close()
+
+
+def _abort(link: _Link) -> None:
+    for writer in (link.client, link.member):
+        if writer:
+            writer.transport.abort()

@@ -1,0 +1,98 @@
+"""Scenarios 15 and 16: endpoints and logins."""
+
+import asyncio
+
+from ..api import Refused
+from ..case import case
+from ..cluster import MEMBERS, ClusterOptions
+from ..proxy import Proxy
+from ..system import HOST
+from ..trial import TTL, Trial
+from ..waiting import Failure, expect, until
+
+TOKEN_TTL = 5
+
+
+async def _fail_over(t: Trial, first: Proxy) -> None:
+    second = t.closed_port()
+    await second.listen()
+    async with t.measuring():
+        driver = await t.spawn(via=[first.port, second.port])
+        work = await driver.hold(t.name("lock"))
+    assert second.first_accepted
+    t.within(2, second.first_accepted - (first.first_accepted or work.command.sent), "moving to the second endpoint")
+    await work.leave()
+    driver.process.close()
+
+
+@case(15)
+async def first_endpoint_refuses(t: Trial) -> None:
+    """If the first endpoint refuses connections, the next one is used within 2 s."""
+    for _ in range(8 if t.language.starts_anywhere else 1):
+        await _fail_over(t, t.closed_port())
+
+
+@case(15, quick=True)
+async def first_endpoint_silent(t: Trial) -> None:
+    """If the first endpoint accepts connections but never responds, the next one is used within 2 s."""
+    first = t.closed_port()
+    first.cut_off()
+    await first.listen()
+    for _ in range(40 if t.language.starts_anywhere else 1):
+        await _fail_over(t, first)
+        if first.first_accepted:
+            return
+    raise Failure("the first endpoint was never tried")
+
+
+@case(15, seconds=5)
+async def all_endpoints_down(t: Trial) -> None:
+    """If every endpoint is down, the call fails with Unavailable, which names each of them."""
+    ports = [t.closed_port().port for _ in MEMBERS]
+    async with t.group.cpus.reserve():
+        driver = await t.spawn(via=ports, env={"BATON_COMMAND_TIMEOUT": "5s"})
+    result = await driver.send("lock", name=t.name("lock")).ends_with("Unavailable")
+    for port in ports:
+        expect(f"{HOST}:{port}" in result.message, f"the error does not name {HOST}:{port}: {result.message}")
+
+
+@case(16, seconds=TOKEN_TTL + TTL, cluster=ClusterOptions(token_ttl=TOKEN_TTL))
+async def token_expires(t: Trial) -> None:
+    """A job during which the login token expires is acknowledged."""
+    queue = t.name("queue")
+    driver = await t.driver(ttl=TTL)
+    await driver.push(queue, "job")
+    worker = driver.send("work", queue=queue, concurrency=1, grace_ms=1000)
+    job = await worker.started()
+
+    # This token is younger than the one with which the job was claimed.
+    assert t.api.credentials
+    token = (await t.api.call("/v3/auth/authenticate", t.api.credentials))["token"]
+
+    async def has_expired() -> bool:
+        await asyncio.sleep(1)
+        try:
+            await t.api.attempt(0, "/v1/queue/stats", {"queue": queue}, token=token)
+        except Refused as error:
+            return error.reason == "UNAUTHENTICATED"
+        return False
+
+    await until("a login token to expire", has_expired)
+    await asyncio.sleep(TTL)
+    await job.expect_safe("one TTL after the token had expired")
+    job.finish()
+    await t.jobs_become(queue)
+    expect(len(worker.works) == 1, f"the job ran {len(worker.works)} times")
+
+
+@case(16, cluster=ClusterOptions(token_ttl=300))
+async def wrong_password(t: Trial) -> None:
+    """A wrong password fails with Denied at once."""
+    async with t.group.cpus.reserve():
+        # An SDK that retried until its timeout would exhaust the runner's patience.
+        driver = await t.spawn(env={"BATON_PASSWORD": "not-the-password", "BATON_COMMAND_TIMEOUT": "10m"})
+        result = await driver.send("lock", name=t.name("lock")).ends_with("Denied")
+        expect("not-the-password" not in result.message, f"the error reveals the password: {result.message}")
+        # The first call also had to load the SDK's code.
+        again = driver.send("lock", name=t.name("lock"))
+        t.within(1, (await again.ends_with("Denied")).received - again.sent, "the refusal")

@@ -1,0 +1,122 @@
+"""Scenarios 20 to 22: workers."""
+
+import asyncio
+import signal
+
+from ..case import case
+from ..driver import Command, Driver, Work
+from ..trial import TTL, Trial
+from ..waiting import expect
+from .loss import VIGIL
+
+GRACE = 3
+
+
+def _worker(driver: Driver, queue: str, concurrency: int = 1) -> Command:
+    return driver.send("work", queue=queue, concurrency=concurrency, grace_ms=GRACE * 1000)
+
+
+async def _delivery(worker: Command, count: int, payload: str, attempt: int) -> Work:
+    job = await worker.started(count)
+    expect(
+        (job.payload, job.attempt) == (payload, attempt),
+        f"delivery no. {count} was attempt {job.attempt} of job {job.payload!r}, expected attempt {attempt} of job {payload!r}",
+    )
+    return job
+
+
+@case(20, quick=True)
+async def handler_fails(t: Trial) -> None:
+    """A failed job keeps its reason and backs off while other jobs run, and is dead-lettered after its last attempt."""
+    queue = t.name("queue")
+    hour = 3_600_000
+    await t.api.call("/v1/queue/policy", {"queue": queue, "policy": {"attempts": 2, "backoff_ms": hour, "backoff_max_ms": hour}})
+    driver = await t.driver()
+    await driver.push(queue, "bad", "good")
+    worker = _worker(driver, queue)
+    (await _delivery(worker, 1, "bad", 1)).finish("fail")
+    (await _delivery(worker, 2, "good", 1)).finish()
+    await t.jobs_become(queue, delayed=1)
+    failed = (await t.api.call("/v1/queue/jobs", {"queue": queue, "state": "DELAYED"}))["jobs"][0]["job"]
+    expect("boom" in failed.get("last_error", ""), f"the job in backoff does not have the handler's error: {failed}")
+
+    await t.api.call("/v1/queue/run-now", {"queue": queue, "ids": [failed["id"]]})
+    (await _delivery(worker, 3, "bad", 2)).finish("fail")
+    await t.jobs_become(queue, dead=1)
+    dead = (await t.api.call("/v1/queue/dead", {"queue": queue}))["jobs"][0]["job"]
+    expect("boom" in dead.get("last_error", ""), f"the dead job does not have the handler's error: {dead}")
+
+
+@case(21, seconds=3 * TTL)
+async def long_job(t: Trial) -> None:
+    """A job that lasts three TTLs runs once."""
+    queue = t.name("queue")
+    driver = await t.driver(ttl=TTL)
+    await driver.push(queue, "long")
+    # The idle slot would receive a second delivery.
+    worker = _worker(driver, queue, concurrency=2)
+    job = await _delivery(worker, 1, "long", 1)
+    await asyncio.sleep(3 * TTL)
+    await job.expect_safe("after three TTLs")
+    job.finish()
+    await t.jobs_become(queue)
+    expect(len(worker.works) == 1, f"the job ran {len(worker.works)} times")
+
+
+@case(21, quick=True, seconds=2 * TTL)
+async def worker_dies(t: Trial) -> None:
+    """The job of a suspended or killed worker returns as the next attempt, and a late acknowledgement is reported as Lost."""
+    queue = t.name("queue")
+    suspended, killed = await asyncio.gather(t.driver(ttl=TTL), t.driver(ttl=TTL))
+    await suspended.push(queue, "job")
+    worker = _worker(suspended, queue)
+    late = await _delivery(worker, 1, "job", 1)
+    t.log("suspending the first worker")
+    suspended.process.signal(signal.SIGSTOP)
+    second = await _delivery(_worker(killed, queue), 1, "job", 2)
+    late.finish()
+    suspended.process.signal(signal.SIGCONT)
+    await worker.wait("a report of Lost", lambda: any(event.error == "Lost" for event in worker.events("error")))
+    await second.expect_safe("after the late acknowledgement")
+    jobs = await t.jobs(queue)
+    expect(jobs == {"taken": 1}, f"the late acknowledgement left the jobs {jobs}")
+
+    t.log("killing the second worker")
+    killed.process.signal(signal.SIGKILL)
+    (await _delivery(worker, 2, "job", 3)).finish()
+    await t.jobs_become(queue)
+
+
+@case(22, quick=True, seconds=GRACE + VIGIL)
+async def graceful_stop(t: Trial) -> None:
+    """A stopping worker claims nothing new, lets handlers finish in the grace period, and returns the rest without an attempt."""
+    queue = t.name("queue")
+    driver = await t.driver()
+    worker = _worker(driver, queue, concurrency=3)
+    await driver.push(queue, "fast")
+    fast = await _delivery(worker, 1, "fast", 1)
+    await driver.push(queue, "slow")
+    slow = await _delivery(worker, 2, "slow", 1)
+
+    stop = worker.cancel()
+    await stop.ends_with(None)
+    await asyncio.sleep(GRACE / 3)
+    fast.finish()
+    await t.jobs_become(queue, taken=1)
+    await driver.push(queue, "new")
+
+    waited = (await slow.signalled()).received - stop.sent
+    expect(waited > 0.95 * GRACE, f"the handler was signalled {waited:.3f} s into a grace period of {GRACE} s")
+    t.within(GRACE + 2, waited, "the signal to the handler")
+    await asyncio.sleep(VIGIL)
+    await t.jobs_become(queue, taken=1, free=1)
+    expect(not worker.result, "the worker stopped while a handler was running")
+    slow.finish("stop")
+    await worker.ends_with(None, "Cancelled")
+    expect(len(worker.works) == 2, "the stopping worker started a new job")
+    await t.jobs_become(queue, free=2)
+
+    successor = _worker(driver, queue)
+    (await _delivery(successor, 1, "slow", 1)).finish()
+    (await _delivery(successor, 2, "new", 1)).finish()
+    await t.jobs_become(queue)

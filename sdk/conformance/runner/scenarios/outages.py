@@ -1,0 +1,188 @@
+"""Scenarios 5, 6, 10 and 14: failures that must not affect the application."""
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+
+from .. import nginx
+from ..case import case
+from ..cluster import MEMBERS, ClusterOptions
+from ..driver import Command, Driver, Work
+from ..rival import Rival
+from ..system import free_port
+from ..trial import TTL, Trial
+from ..waiting import expect, now, until
+
+#: nginx closes a connection on which the member has been silent for this many seconds.
+NGINX_TIMEOUT = 60
+
+
+@dataclass
+class Positions:
+    """A driver that holds one lock and waits for another, with a rival behind it in both wait queues."""
+
+    t: Trial
+    holder: Work
+    waiter: Command
+    blocker: Rival
+    queues: dict[str, list[int]]
+
+    @staticmethod
+    async def take(t: Trial, driver: Driver) -> "Positions":
+        held, awaited = t.name("lock", "held"), t.name("lock", "awaited")
+        holder = await driver.hold(held)
+        blocker = await t.rival(awaited)
+        waiter = driver.send("lock", name=awaited)
+        await t.queued(awaited, 2)
+        for name in (held, awaited):
+            await t.rival(name)
+        return Positions(t, holder, waiter, blocker, {name: await t.tokens(name) for name in (held, awaited)})
+
+    async def expect_unchanged(self, when: str) -> None:
+        await self.holder.expect_safe(when)
+        expect(not self.waiter.result, f"the wait ended with {self.waiter.result} {when}")
+        for name, tokens in self.queues.items():
+            await self.t.expect_tokens(name, tokens, when)
+
+    async def finish(self) -> None:
+        """Expects that the waiter gets its grant and that both blocks end without an error."""
+        await self.blocker.release()
+        work = await self.waiter.started()
+        token = self.queues[work.span.resource][1]
+        expect(work.token == token, f"the waiter got token {work.token} instead of its original token {token}")
+        await work.leave()
+        await self.holder.leave()
+
+
+async def _survive(t: Trial, fault: str, inflict: Callable[[int], Awaitable[None]]) -> None:
+    # Surviving on a short TTL is a matter of speed. Whichever member leads, it still does when its turn comes.
+    positions = await Positions.take(t, await t.driver(ttl=TTL if t.group.timed else 3 * TTL))
+    for member in MEMBERS:
+        await t.together(f"{fault} member {member}", partial(inflict, member))
+        await positions.expect_unchanged(f"after the {fault} of member {member}")
+    await positions.finish()
+
+
+async def _restart(t: Trial, how: signal.Signals, downtime: float, member: int) -> None:
+    await t.cluster.stop(member, how)
+    await asyncio.sleep(downtime)
+    await t.cluster.restart(member)
+
+
+@case(5, seconds=15, cluster=ClusterOptions())
+async def rolling_restart(t: Trial) -> None:
+    """A rolling restart changes no token and no position, and causes no error."""
+    await _survive(t, "restart", partial(_restart, t, signal.SIGTERM, TTL / 3))
+
+
+@case(5, quick=True, seconds=20, cluster=ClusterOptions())
+async def member_killed(t: Trial) -> None:
+    """Killing any member changes no token and no position, and causes no error."""
+    await _survive(t, "kill", partial(_restart, t, signal.SIGKILL, TTL / 2))
+
+
+@case(5, seconds=40, cluster=ClusterOptions())
+async def member_frozen(t: Trial) -> None:
+    """Freezing any member for longer than the TTL changes no token and no position, and causes no error."""
+
+    async def freeze(member: int) -> None:
+        t.cluster.pause(member)
+        await asyncio.sleep(TTL + 1 if t.group.timed else 3 * TTL + 1)
+        await t.cluster.resume(member)
+
+    await _survive(t, "freeze", freeze)
+
+
+@case(6, seconds=12)
+async def proxy_restarts(t: Trial) -> None:
+    """A restart of the proxy affects neither a holder nor a waiter."""
+    driver, proxy = await t.proxied(ttl=TTL)
+    positions = await Positions.take(t, driver)
+    t.log("restarting the proxy")
+    await proxy.restart(downtime=1)
+    await asyncio.sleep(TTL)
+    await positions.expect_unchanged("one TTL after the proxy's restart")
+    await positions.finish()
+
+
+@case(10, seconds=NGINX_TIMEOUT + 5)
+async def default_nginx(t: Trial) -> None:
+    """Through default nginx, a free lock is granted within 1 s, and holding and waiting outlast nginx's 60 s timeout."""
+    port = free_port()
+    process = nginx.spawn(t.directory, port, t.cluster, grpc=t.language.grpc)
+    t.cleanup.callback(process.close)
+    await nginx.listening(process, port)
+    if t.language.grpc:
+        t.notes.append("speaks gRPC, so nginx uses grpc_pass instead of proxy_pass")
+    driver = await t.driver(ttl=TTL, via=[port])
+    positions = await Positions.take(t, driver)
+    await asyncio.sleep(NGINX_TIMEOUT + 3)
+    await positions.expect_unchanged("after nginx's timeout")
+    async with t.measuring():
+        free = await driver.hold(t.name("lock", "free"))
+        t.within(1, free.span.started - free.command.sent, "acquiring a free lock")
+        released = now()
+        await positions.finish()
+        # A buffered stream would deliver the grant late.
+        t.within(1, positions.waiter.works[0].span.started - released, "the grant to the waiter")
+
+
+@case(14, quick=True)
+async def lost_responses(t: Trial) -> None:
+    """An acquire, release, push or acknowledgement whose response is lost takes effect once, and causes no error."""
+    name, queue = t.name("lock"), t.name("queue")
+    driver, proxy = await t.proxied(terminate_tls=True)
+
+    def swallowed(operation: str) -> None:
+        expect(proxy.has_swallowed, f"the {operation} returned before it had taken effect")
+        t.log(f"swallowed the response to the {operation}")
+
+    first_tokens: list[int] = []
+
+    async def is_acquired() -> bool:
+        first_tokens.extend(await t.tokens(name))
+        return bool(first_tokens)
+
+    proxy.swallow_response(is_acquired)
+    work = await driver.hold(name)
+    swallowed("acquire")
+    expect(work.token == first_tokens[0], f"the retry got token {work.token}, but the first attempt got {first_tokens[0]}")
+    await t.expect_tokens(name, [work.token], "after the acquire was retried")
+
+    async def is_released() -> bool:
+        return work.token not in await t.tokens(name)
+
+    rival = await t.rival(name)
+    proxy.swallow_response(is_released)
+    await work.leave()
+    swallowed("release")
+    await t.expect_tokens(name, [rival.token], "after the release was retried")
+
+    proxy.swallow_response(lambda: t.jobs(queue))
+    await driver.push(queue, "first")
+    swallowed("push")
+    jobs = await t.jobs(queue)
+    expect(jobs == {"free": 1}, f"one push left the jobs {jobs}")
+
+    async def is_acknowledged() -> bool:
+        return not await t.jobs(queue)
+
+    async def has_swallowed() -> bool:
+        return proxy.has_swallowed
+
+    worker = driver.send("work", queue=queue, concurrency=1, grace_ms=1000)
+    job = await worker.started()
+    proxy.swallow_response(is_acknowledged)
+    job.finish()
+    await until("the acknowledgement", has_swallowed)
+    await driver.push(queue, "second")
+    job = await worker.started(2)
+    expect((job.payload, job.attempt) == ("second", 1), f"the next delivery was attempt {job.attempt} of job {job.payload!r}")
+    job.finish()
+    await t.jobs_become(queue)
+    worker.cancel()
+    await worker.ends_with(None, "Cancelled")
+    lost = [str(event) for event in worker.events("error") if event.error == "Lost"]
+    expect(not lost, f"the worker reported the retried acknowledgement as {lost}")
