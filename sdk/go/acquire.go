@@ -116,7 +116,7 @@ func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
 		case err == errRejoin && (a.queued || limit.remaining() > 0):
 		case err == errRejoin:
 			return nil, newError(ErrUnavailable, "could not request %s %q in time: %s", a.kind, a.name, a.c.t.endpoints.describe())
-		case !a.queued:
+		case !a.queued && detailsOf(err).Kind != nil:
 			return nil, err
 		case errors.Is(err, ErrUnavailable) && sleep(waiting, backoff(outages)):
 			outages++
@@ -155,10 +155,8 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	}
 
 	e, alive := detailsOf(err), s.alive()
-	// An earlier attempt that is still in flight could take effect after a refusal, unless the ID is released.
-	refused := (e.Reason == reasonBusy || e.Reason == reasonStaleHoldID) && !e.inDoubt
 	switch {
-	case refused, !alive:
+	case e.Reason == reasonBusy, e.Reason == reasonStaleHoldID, !alive:
 		h.forget()
 	case e.Kind == ErrUnavailable:
 		s.releaseLater(h.id)

@@ -3,6 +3,7 @@ package baton
 import (
 	"context"
 	"fmt"
+	"maps"
 	"time"
 )
 
@@ -58,10 +59,16 @@ func (c *claim) exceedTimeLimit() {
 	c.lose(lostError(LossTimeLimit, fmt.Sprintf("the job exceeded its time limit of %v", c.timeLimit)))
 }
 
-func (s *session) loseUnlistedClaimsLocked(list claimList) {
+// reconcileClaimsLocked compares the server's list of claims with the registered ones.
+func (s *session) reconcileClaimsLocked(list claimList) {
 	listed := make(map[claimID]bool, len(list.Jobs))
+	s.strays = nil
 	for _, id := range list.Jobs {
 		listed[id] = true
+		if s.claims[id] == nil {
+			s.strays = append(s.strays, id)
+			notify(s.straysFound)
+		}
 	}
 	for id, c := range s.claims {
 		if id.Token <= list.Revision && !listed[id] {
@@ -70,10 +77,52 @@ func (s *session) loseUnlistedClaimsLocked(list claimList) {
 	}
 }
 
-// settle reports the outcome of the job through /v1/queue/VERB, for as long as the session lives.
-func (c *claim) settle(verb string, body object) error {
-	body["queue"], body["id"], body["fencing_token"] = c.id.Queue, c.id.ID, c.id.Token
-	return c.s.deliver(request{path: "/v1/queue/" + verb, body: body, id: newRequestID()}, nil)
+// beginPoll announces a call that may claim jobs. The caller must call end after it has registered them.
+func (s *session) beginPoll() (end func()) {
+	done := make(chan struct{})
+	s.lock()
+	defer s.unlock()
+	s.polls[done] = true
+	return func() {
+		s.lock()
+		defer s.unlock()
+		delete(s.polls, done)
+		close(done)
+	}
+}
+
+// returnStrays returns the jobs that no poll accounts for, such as those of an attempt that a frozen member served late.
+// They would otherwise stay claimed for as long as the session lives.
+func (s *session) returnStrays() {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.straysFound:
+		}
+		s.lock()
+		strays, polls := s.strays, maps.Clone(s.polls)
+		s.unlock()
+		// A poll ends with its session at the latest.
+		for done := range polls {
+			<-done
+		}
+		for _, id := range strays {
+			s.lock()
+			registered := s.claims[id] != nil
+			s.unlock()
+			if !registered {
+				// The call is refused if a worker has finished the job in the meantime.
+				_ = s.settle(id, "return", object{})
+			}
+		}
+	}
+}
+
+// settle reports the outcome of a job through /v1/queue/VERB, for as long as the session lives.
+func (s *session) settle(id claimID, verb string, body object) error {
+	body["queue"], body["id"], body["fencing_token"] = id.Queue, id.ID, id.Token
+	return s.deliver(request{path: "/v1/queue/" + verb, body: body, id: newRequestID()}, nil)
 }
 
 func (c *claim) encodeResults() []object {

@@ -293,6 +293,39 @@ func TestStoppingReturnsTheJobOfAnUnansweredPoll(t *testing.T) {
 	equal(t, len(w.attempts), 0)
 }
 
+func TestAClaimThatNoPollAccountsForIsReturned(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(baton.Options{TTL: shortTTL})
+	h, q := must(c.Lock(ctx, "a"))(t), c.Queue("q")
+	must(q.Push(ctx, "job"))(t)
+	var response struct{ Jobs []any }
+	post(t, s, "/v1/queue/next", `{"queue": "q", "client_renews": true, "session": "`+line(t, s, "a")[0].Session+`"}`, &response)
+	equal(t, len(response.Jobs), 1)
+
+	awaitStats(ctx, t, q, baton.QueueStats{Available: 1})
+	ok(t, h.Check())
+}
+
+func TestTheClaimOfASlowPollIsKept(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	onClaim(p, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		response := httptest.NewRecorder()
+		forward.ServeHTTP(response, r)
+		// Keepalives list the claim, and are as frequent as renewals.
+		for enough := p.count("/v1/session/renew") + 3; p.count("/v1/session/renew") < enough && r.Context().Err() == nil; {
+			time.Sleep(10 * time.Millisecond)
+		}
+		_, _ = response.Body.WriteTo(w)
+	})
+	q := p.client(t, baton.Options{TTL: shortTTL}).Queue("q")
+	must(q.Push(ctx, "job"))(t)
+	a := receive(t, startWorker[string](ctx, t, q).attempts)
+	equal(t, p.count("/v1/queue/return"), 0)
+	a.result <- nil
+	awaitStats(ctx, t, q, baton.QueueStats{IdleWorkers: 1})
+}
+
 func TestSetPolicyMergesAndReplacePolicyResets(t *testing.T) {
 	ctx, s := start(t)
 	q := s.Client.Queue("q")

@@ -21,15 +21,19 @@ type session struct {
 	ctx    context.Context // ends with the session; the cause is the loss
 	cancel context.CancelCauseFunc
 
-	releaseDue chan struct{}
-	closeOnce  sync.Once
-	closeErr   error
+	releaseDue, straysFound chan struct{}
+	closeOnce               sync.Once
+	closeErr                error
 
 	mu       sync.Mutex
 	deadline instant
 	lastID   uint64
 	holds    map[uint64]*Hold
 	claims   map[claimID]*claim
+	// polls has a channel for each poll that is in flight, which is closed once the poll's claims are registered.
+	polls map[chan struct{}]bool
+	// strays lists the claims that the server has reported and no worker has registered yet.
+	strays []claimID
 	// users counts the holds and claims that the application has not finished with.
 	users int
 	// unreleased lists the holds whose release has yet to be delivered.
@@ -54,20 +58,23 @@ func openSession(t *transport, background *taskGroup, ttl time.Duration, label s
 		return nil, newError(ErrUnavailable, "the response to /v1/session/open has no session; check that the endpoints are Baton members")
 	}
 	s := &session{
-		t:          t,
-		background: background,
-		id:         strconv.FormatInt(response.Session, 10),
-		ttl:        fromMillis(response.TTL),
-		releaseDue: make(chan struct{}, 1),
-		deadline:   sent.add(fromMillis(response.Safe)),
-		holds:      map[uint64]*Hold{},
-		claims:     map[claimID]*claim{},
+		t:           t,
+		background:  background,
+		id:          strconv.FormatInt(response.Session, 10),
+		ttl:         fromMillis(response.TTL),
+		releaseDue:  make(chan struct{}, 1),
+		straysFound: make(chan struct{}, 1),
+		polls:       map[chan struct{}]bool{},
+		deadline:    sent.add(fromMillis(response.Safe)),
+		holds:       map[uint64]*Hold{},
+		claims:      map[claimID]*claim{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	background.start(func() { s.renew(sent) })
 	background.start(s.enforceDeadline)
 	background.start(s.watch)
 	background.start(s.retryReleases)
+	background.start(s.returnStrays)
 	return s, nil
 }
 
@@ -249,7 +256,7 @@ func (s *session) apply(update sessionUpdate) {
 		}
 	}
 	if update.Claims != nil {
-		s.loseUnlistedClaimsLocked(*update.Claims)
+		s.reconcileClaimsLocked(*update.Claims)
 	}
 }
 

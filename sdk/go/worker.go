@@ -172,6 +172,7 @@ func (w *worker) poll(ctx context.Context, most int) error {
 	if err != nil {
 		return err
 	}
+	defer s.beginPoll()()
 	body := object{"queue": w.name, "session": s.id, "client_renews": true, "value": w.c.label, "most": 0}
 	req := request{path: "/v1/queue/next", body: body}
 	// The first call claims nothing, because the limit on attempts depends on the policy that it returns.
@@ -182,7 +183,8 @@ func (w *worker) poll(ctx context.Context, most int) error {
 	var response pollResponse
 	if _, err = s.call(ctx, req, &response); err != nil {
 		if !s.alive() {
-			return context.Cause(s.ctx)
+			// The next poll opens a new session.
+			return nil
 		}
 		if req.id == "" || !detailsOf(err).inDoubt {
 			return err
@@ -255,7 +257,7 @@ func (w *worker) conclude(c *claim, result, signal error) {
 	case result == nil:
 		w.acknowledge(c)
 	case signal != nil:
-		w.reportJob(c, c.settle("return", object{}))
+		w.reportJob(c, c.s.settle(c.id, "return", object{}))
 	default:
 		w.fail(c, result)
 	}
@@ -263,11 +265,11 @@ func (w *worker) conclude(c *claim, result, signal error) {
 
 func (w *worker) acknowledge(c *claim) {
 	results := c.encodeResults()
-	err := c.settle("acknowledge", object{"results": results})
+	err := c.s.settle(c.id, "acknowledge", object{"results": results})
 	w.reportJob(c, err)
 	// A quota or a write guard can refuse the results. The job must not stay claimed.
 	if err != nil && (len(results) > 0 || !errors.Is(err, ErrLost)) {
-		if err := c.settle("fail", w.failure(err)); !errors.Is(err, ErrLost) {
+		if err := c.s.settle(c.id, "fail", w.failure(err)); !errors.Is(err, ErrLost) {
 			w.reportJob(c, err)
 		}
 	}
@@ -275,7 +277,7 @@ func (w *worker) acknowledge(c *claim) {
 
 func (w *worker) fail(c *claim, cause error) {
 	w.reportJob(c, cause)
-	w.reportJob(c, c.settle("fail", w.failure(cause)))
+	w.reportJob(c, c.s.settle(c.id, "fail", w.failure(cause)))
 }
 
 // failure returns the fields of a FailJob request.
