@@ -1,7 +1,7 @@
 // Compiles the package. npm runs this for `npm pack` and for an install from a path, where it does not install the compiler itself.
 
 import { execFileSync } from "node:child_process";
-import { existsSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
 import process from "node:process";
 
 const compiler = "node_modules/typescript/bin/tsc";
@@ -19,5 +19,4 @@ if (!existsSync(compiler)) {
     "--no-fund",
   );
 }
-rmSync("dist", { recursive: true, force: true });
 run(compiler);

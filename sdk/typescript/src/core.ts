@@ -34,7 +34,7 @@ export class Core {
   /** The latest `Acquire` in flight for each resource. */
   readonly joining = new Map<string, Promise<unknown>>();
   readonly #closing = new AbortController();
-  readonly #tasks = new Map<object | undefined, Promise<void>>();
+  readonly #tasks = new Map<object | undefined, Promise<unknown>>();
   #closed: Promise<void> | undefined;
 
   constructor(readonly settings: Settings) {
@@ -48,7 +48,7 @@ export class Core {
   }
 
   /** Makes `close` wait for a worker or candidate, which must stop when `closing` aborts. */
-  track(task: object, run: () => Promise<void>): Promise<void> {
+  track<T>(task: object, run: () => Promise<T>): Promise<T> {
     const done = foreground(currentTask.run(task, run)).finally(() => this.#tasks.delete(task));
     this.#tasks.set(task, done);
     return done;

@@ -58,14 +58,14 @@ export class Election {
   /**
    * Runs `callback` whenever this client leads, and campaigns again after a loss, once the callback has settled. Settles like the
    * callback if that ends while the client still leads. Aborting `signal` or closing the client aborts the leadership's signal, waits
-   * for the callback, resigns and resolves.
+   * for the callback, resigns and resolves with undefined.
    */
-  async run(value: string, callback: Callback<unknown>, options: SignalOptions = {}): Promise<void> {
+  async run<T>(value: string, callback: Callback<T>, options: SignalOptions = {}): Promise<T | undefined> {
     validate.text(value, "value");
     validate.callable(callback, "callback");
     validate.options(options, { signal: validate.signal });
     this.#core.closing.throwIfAborted();
-    await this.#core.track({}, () => this.#run(value, callback, [options.signal, this.#core.closing]));
+    return this.#core.track({}, () => this.#run(value, callback, [options.signal, this.#core.closing]));
   }
 
   /** Returns the current leader, or null if there is none. */
@@ -94,40 +94,34 @@ export class Election {
     return acquire(this.#core, { kind: "election", name: this.name, fields: { value } }, request);
   }
 
-  async #run(value: string, callback: Callback<unknown>, signals: Signals): Promise<void> {
+  async #run<T>(value: string, callback: Callback<T>, signals: Signals): Promise<T | undefined> {
+    const warn = (problem: string, error: unknown): void =>
+      this.#core.settings.warn(`election ${validate.show(this.name)}: ${problem}: ${messageOf(error)}`);
     while (!isAborted(signals)) {
       let grant: Grant;
       try {
         grant = await this.#acquire(value, { timeout: Infinity, signals, outlastsOutage: true });
       } catch (error) {
-        if (isAborted(signals)) return;
+        if (isAborted(signals)) break;
         if (isPermanent(error)) throw error;
-        this.#warn("cannot campaign", error);
+        warn("cannot campaign, retrying", error);
         await sleep(RETRY_PAUSE, signals);
         continue;
       }
-      if (await this.#lead(grant, callback, signals)) return;
+      const stopping = new Lost("RELEASED", "the candidate is stopping");
+      const unsubscribe = onAbort(signals, () => grant.lose(stopping));
+      try {
+        if (!grant.wasLost) return await runUnder(grant, new Leadership(this.#core, grant), callback);
+        await grant.release(this.#core.settings.commandTimeout);
+      } catch (error) {
+        // Work that is told to stop fails in many ways, so any error after a loss is only logged.
+        if (!grant.wasLost) throw error;
+        if (error !== stopping && !(error instanceof Error && error.cause === stopping)) warn("the term has ended", error);
+      } finally {
+        unsubscribe();
+      }
     }
-  }
-
-  /** Leads for one term, and returns whether the callback finished its work. */
-  async #lead(grant: Grant, callback: Callback<unknown>, signals: Signals): Promise<boolean> {
-    const unsubscribe = onAbort(signals, () => grant.lose(new Lost("RELEASED", "the candidate is stopping")));
-    try {
-      await runUnder(grant, new Leadership(this.#core, grant), callback);
-      return true;
-    } catch (error) {
-      if (isAborted(signals)) return true;
-      if (!grant.wasLost) throw error;
-      this.#warn("lost the leadership", error);
-      return false;
-    } finally {
-      unsubscribe();
-    }
-  }
-
-  #warn(problem: string, error: unknown): void {
-    this.#core.settings.warn(`election ${validate.show(this.name)}: ${problem}, campaigning again: ${messageOf(error)}`);
+    return undefined;
   }
 }
 

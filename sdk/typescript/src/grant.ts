@@ -164,6 +164,7 @@ async function joinInOrder(core: Core, resource: Resource, request: Request, dea
       while ((await race(previous, request.signals, budget())) === TIMED_OUT) {
         if (core.transport.isFailing()) throw core.transport.unavailable(ACQUIRE_PATH);
         if (request.timeout > 0 && now() >= deadline) throw busy(resource, request);
+        joinBy = now() + budget();
       }
       if (!core.transport.isFailing()) joinBy = now() + budget();
     }

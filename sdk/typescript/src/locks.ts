@@ -1,5 +1,6 @@
 // Locks, in the form of the Web Locks API.
 
+import { race } from "./async.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Busy } from "./errors.js";
 import { acquire, describe, type Grant, type Resource } from "./grant.js";
@@ -92,7 +93,8 @@ export class LockManager {
   /** Lists the holders and waiters of one lock, including this client's earlier requests. */
   async query(name: string): Promise<LockSnapshot> {
     validate.nonEmpty(name, "lock name");
-    if (!this.#core.transport.isFailing()) await this.#core.joining.get(describe({ kind: "lock", name }));
+    const joining = this.#core.joining.get(describe({ kind: "lock", name }));
+    if (joining) await race(joining, [], this.#core.settings.commandTimeout);
     const { places = [] } = await this.#core.transport.call<{ places?: Place[] }>("/v1/line", { lock: name });
     const toInfo = (place: Place): LockInfo => ({
       name,

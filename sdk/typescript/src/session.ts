@@ -52,7 +52,7 @@ export class Session {
   #lease: { sent: Stopwatch; safeMs: number };
   #cancelTimer: Cleanup | undefined;
   #closing: Promise<void> | undefined;
-  #returningStrays: Promise<void> | undefined;
+  #isReturningStrays = false;
 
   constructor(
     readonly id: bigint,
@@ -212,18 +212,19 @@ export class Session {
       }
     }
     const unknown = [...listed].filter(([key]) => !this.#claims.has(key));
-    if (unknown.length > 0)
-      this.#returningStrays ??= this.#returnStrays(unknown).finally(() => (this.#returningStrays = undefined));
+    if (unknown.length > 0 && !this.#isReturningStrays) void this.#returnStrays(unknown);
   }
 
   /** Returns jobs that no worker knows of. A frozen member can serve an old attempt of a poll after its retry was answered. */
   async #returnStrays(unknown: [string, object][]): Promise<void> {
+    this.#isReturningStrays = true;
     await Promise.allSettled(this.#polls);
     for (const [key, job] of unknown) {
       if (this.#claims.has(key)) continue;
       // The usual error is that the job was finished meanwhile. After any other, the next keepalive lists the job again.
       await this.#transport.call("/v1/queue/return", job, { signals: [this.ended], isBackground: true }).catch(() => undefined);
     }
+    this.#isReturningStrays = false;
   }
 
   #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {

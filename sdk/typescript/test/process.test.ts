@@ -1,0 +1,84 @@
+// The SDK's effect on the life of a process. Each program fails on a warning or an unhandled rejection.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { TestServer } from "baton-client/testing";
+
+import { connect, run, server, unique, waiters } from "./support.js";
+
+/** Runs an ES module until it exits by itself, and returns its output. `later` calls back only if the process is kept alive. */
+async function program(body: string): Promise<string> {
+  const source = `
+    import { Client } from "baton-client";
+    const client = new Client();
+    const later = (callback) => setTimeout(callback, 200).unref();
+    ${body}`;
+  const env = { ...process.env, BATON_ENDPOINTS: (await server()).endpoint };
+  const { stdout, stderr } = await run(process.execPath, ["--input-type=module", "-e", source], {
+    env,
+    cwd: __dirname,
+    timeout: 60_000,
+  });
+  assert.equal(stderr, "");
+  return stdout.trim();
+}
+
+test("an idle client with a session, a configuration and an unread watch lets the process exit", async () => {
+  const body = `
+    await client.locks.request("${unique()}", () => {});
+    await client.config("p/").load();
+    await client.election("e").observe().next();
+    console.log("done");`;
+  assert.equal(await program(body), "done");
+});
+
+const KEEPERS = {
+  "a held lock": `const it = await client.locks.acquire("${unique()}"); const end = () => it.release();`,
+  "a worker": `const it = client.queue("${unique()}").work(() => {}); const end = () => it.stop();`,
+  "a registration": `const it = await client.service("${unique()}").register("a:1"); const end = () => it.release();`,
+  "a pending watch": `(async () => { for await (const _ of client.election("e").observe()); })(); const end = () => client.close();`,
+};
+
+for (const [name, start] of Object.entries(KEEPERS)) {
+  test(`${name} keeps the process alive until it ends`, async () => {
+    assert.equal(await program(`${start} later(async () => { await end(); console.log("ended"); });`), "ended");
+  });
+}
+
+test("an awaited lock keeps the process alive", async (t) => {
+  const client = await connect(t);
+  const held = await client.locks.acquire(unique());
+  const output = program(`await client.locks.request("${held.name}", () => console.log("granted"));`);
+  await waiters(client, held.name, 1);
+  await held.release();
+  assert.equal(await output, "granted");
+});
+
+test("many requests can share one signal without a warning", async () => {
+  const body = `
+    const { signal } = new AbortController();
+    const requests = Array.from({ length: 40 }, (_, n) => client.locks.request("${unique()}" + (n % 2), { signal }, () => 1));
+    console.log((await Promise.all(requests)).length);`;
+  assert.equal(await program(body), "40");
+});
+
+test("import and require give the same classes", async () => {
+  const body = `
+    import { createRequire } from "node:module";
+    import { Lost } from "baton-client";
+    console.log(createRequire(process.cwd() + "/")("baton-client").Lost === Lost);`;
+  assert.equal(await program(body), "true");
+});
+
+test("a test server that is never closed lets the process exit", async () => {
+  assert.match(
+    await program(`import { TestServer } from "baton-client/testing"; console.log((await TestServer.start()).endpoint);`),
+    /^http:/,
+  );
+});
+
+test("the fixture explains a missing binary and a failed start", async () => {
+  await assert.rejects(TestServer.start({ binary: "./no-such-batond" }), /no-such-batond.*BATON_BATOND/);
+  await assert.rejects(TestServer.start({ args: ["--no-such-flag"] }), /exited before it was ready:[^]*no-such-flag/);
+});

@@ -1,0 +1,241 @@
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { Invalid, JobFailed, Lost, QueueFull, type ClientOptions, type Queue, type QueueStats } from "baton-client";
+
+import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, unique, until } from "./support.js";
+
+async function newQueue<T = unknown>(t: TestContext, options?: ClientOptions): Promise<Queue<T>> {
+  return (await connect(t, options)).queue<T>(unique());
+}
+
+function reaches(queue: Queue<unknown>, expected: Partial<QueueStats>): Promise<void> {
+  return until(async () => {
+    const stats = await queue.stats();
+    return Object.entries(expected).every(([state, count]) => stats[state as keyof QueueStats] === count);
+  });
+}
+
+const drained = (queue: Queue<unknown>): Promise<void> => reaches(queue, { available: 0, claimed: 0, delayed: 0 });
+
+test("a worker gets JSON payloads by priority and acknowledges them", async (t) => {
+  const queue = await newQueue<{ n: number }>(t);
+  await queue.pushMany([{ payload: { n: 2 } }, { payload: { n: 3 } }]);
+  await queue.push({ n: 1 }, { priority: 0 });
+  const seen: number[] = [];
+  queue.work((job) => seen.push(job.payload.n));
+  await drained(queue);
+  assert.deepEqual(seen, [1, 2, 3]);
+});
+
+test("binary payloads arrive unchanged, whether or not they are UTF-8", async (t) => {
+  const queue = (await connect(t)).queue(unique(), { encoding: "bytes" });
+  const payloads = [[0xff, 0], [0x61], []];
+  await queue.pushMany(payloads.map((bytes) => ({ payload: Uint8Array.from(bytes) })));
+  const seen: number[][] = [];
+  queue.work((job) => seen.push([...job.payload]));
+  await drained(queue);
+  assert.deepEqual(seen, payloads);
+});
+
+test("a payload without a JSON form is Invalid", async (t) => {
+  const queue = await newQueue(t);
+  for (const payload of [undefined, 1n, Buffer.of(1)]) await assert.rejects(queue.push(payload), Invalid);
+});
+
+test("keys deduplicate, delays postpone and groups block", async (t) => {
+  const queue = await newQueue(t);
+  const { id } = await queue.push(1, { key: "k", delay: 600_000 });
+  assert.deepEqual(await queue.push(2, { key: "k" }), { id, existed: true });
+  await queue.pushMany([
+    { payload: 3, group: "g" },
+    { payload: 4, group: "g" },
+  ]);
+  assert.deepEqual(await queue.stats(), { available: 1, claimed: 0, delayed: 1, blocked: 1, dead: 0, idleWorkers: 0 });
+});
+
+test("a policy's capacity applies until null restores the default", async (t) => {
+  const queue = await newQueue(t);
+  assert.deepEqual(await queue.setPolicy({ capacity: 1, backoff: 5 }), { capacity: 1, backoff: 5 });
+  await queue.push(1);
+  await assert.rejects(queue.push(2), QueueFull);
+  assert.deepEqual(await queue.setPolicy({ capacity: null }), { backoff: 5 });
+});
+
+test("a worker runs as many handlers as its concurrency, and claims no more", async (t) => {
+  const [queue, gate] = [await newQueue(t), new Gate()];
+  await queue.pushMany([1, 2, 3, 4, 5].map((payload) => ({ payload })));
+  let started = 0;
+  queue.work(() => (started++, gate.opened), { concurrency: 3 });
+  await until(() => started >= 3);
+  const { available } = await queue.stats();
+  gate.open();
+  assert.equal(available, 2);
+  await drained(queue);
+});
+
+test("results are written with the acknowledgement", async (t) => {
+  const [client, key] = [await connect(t), unique()];
+  const queue = client.queue(unique(), { encoding: "text" });
+  await queue.push("sent");
+  queue.work((job) => job.setResult(key, job.payload));
+  await drained(queue);
+  assert.equal((await client.kv.get(key))?.value, "sent");
+});
+
+test("a job whose results are refused is failed instead of staying claimed", async (t) => {
+  const [queue, key] = [await newQueue(t), unique()];
+  await post("/v1/guard/add", { prefix: key, lock: unique() });
+  await queue.push(1);
+  queue.work((job) => job.setResult(key, ""), { attempts: 1 });
+  await reaches(queue, { dead: 1 });
+});
+
+test("a failing job is dead-lettered after the policy's attempts, and can be revived", async (t) => {
+  const queue = await newQueue(t);
+  await queue.setPolicy({ attempts: 2, backoff: 1 });
+  const { id } = await queue.push("poison");
+  const worker = queue.work(() => Promise.reject(new RangeError("boom \ud800")));
+  await reaches(queue, { dead: 1 });
+  await worker.stop();
+  const dead = (await collect(queue.dead())).map((job) => [job.id, job.payload, job.attempt, job.lastError]);
+  assert.deepEqual(dead, [[id, "poison", 2, "RangeError: boom \ufffd"]]);
+  assert.equal(await queue.revive("all"), 1);
+});
+
+test("a worker asks for 25 attempts only if the policy has no limit", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const client = await connect(t, { endpoints: proxy.endpoint });
+  const [plain, limited] = [client.queue(unique()), client.queue(unique())];
+  await limited.setPolicy({ attempts: 100 });
+  const firstClaim = async (queue: Queue<unknown>): Promise<unknown> => {
+    queue.work(Boolean);
+    await reaches(queue, { idleWorkers: 1 });
+    return proxy.calls.find(({ body }) => body.queue === queue.name && body.most)?.body.attempts;
+  };
+  assert.deepEqual([await firstClaim(plain), await firstClaim(limited)], [25, undefined]);
+});
+
+test("JobFailed dead-letters a job at once or chooses its delay", async (t) => {
+  const queue = await newQueue<boolean>(t);
+  await queue.setPolicy({ backoff: 600_000 });
+  await queue.push(true);
+  queue.work((job) => Promise.reject(new JobFailed("no", job.attempt === 1 ? { retryIn: 0 } : { permanent: true })));
+  await reaches(queue, { dead: 1 });
+  assert.equal((await collect(queue.dead()))[0]?.attempt, 2);
+});
+
+test("a payload that is not JSON fails its job", async (t) => {
+  const client = await connect(t);
+  const queue = client.queue(unique());
+  await client.queue(queue.name, { encoding: "text" }).push("{");
+  queue.work((job) => job.payload, { attempts: 1 });
+  await reaches(queue, { dead: 1 });
+  assert.match((await collect(queue.dead()))[0]?.lastError ?? "", /encoding "json"/);
+});
+
+test("the policy's time limit aborts the signal and fails the job", async (t) => {
+  const queue = await newQueue(t);
+  await queue.setPolicy({ timeLimit: 400, attempts: 1 });
+  await queue.push(1);
+  queue.work((job) => aborted(job.signal));
+  await reaches(queue, { dead: 1 });
+  assert.match((await collect(queue.dead()))[0]?.lastError ?? "", /time limit of 400 ms/);
+});
+
+test("cancelling a running job aborts its signal and reports Lost", async (t) => {
+  const queue = await newQueue(t, { ttl: 4000 });
+  await queue.push(1);
+  const errors: unknown[] = [];
+  queue.work((job) => queue.cancel([job.id]).then(() => aborted(job.signal)), { onError: (error) => errors.push(error) });
+  await until(() => errors.length > 0);
+  assert.ok(errors[0] instanceof Lost);
+  assert.equal(errors[0].code, "JOB_REMOVED");
+});
+
+test("a stopping worker finishes a job within the grace period", async (t) => {
+  const [queue, gate] = [await newQueue(t), new Gate()];
+  await queue.pushMany([{ payload: 1 }, { payload: 2 }]);
+  const started = new Gate();
+  const worker = queue.work(() => (started.open(), gate.opened));
+  await started.opened;
+  const stopped = worker.stop();
+  gate.open();
+  await stopped;
+  const { available, claimed } = await queue.stats();
+  assert.deepEqual([available, claimed], [1, 0]);
+});
+
+test("a handler that gives up after the grace period returns its job without an attempt", async (t) => {
+  const [queue, started] = [await newQueue(t), new Gate()];
+  await queue.push(1);
+  const worker = queue.work(async (job) => {
+    started.open();
+    await aborted(job.signal);
+    job.check();
+  });
+  await started.opened;
+  await worker.stop({ grace: 0 });
+  assert.equal(await new Promise((resolve) => queue.work((job) => resolve(job.attempt))), 1);
+});
+
+test("stopping returns a job that an unanswered poll has claimed", async (t) => {
+  const [direct, polled] = [await newQueue(t), new Gate()];
+  const proxy = await mock(t, (call) => {
+    if (!call.body.most || call.body.abandon) return call.forward();
+    const id = { "Grpc-Metadata-Baton-Request-Id": String(call.headers["grpc-metadata-baton-request-id"]) };
+    void post(call.path, call.body, undefined, id).then(polled.open);
+  });
+  await direct.push(1);
+  const worker = (await connect(t, { endpoints: proxy.endpoint })).queue(direct.name).work(() => assert.fail());
+  await polled.opened;
+  await worker.stop();
+  assert.equal((await direct.stats()).available, 1);
+});
+
+test("a claim of the session that no worker knows of is returned", async (t) => {
+  const client = await connect(t, { ttl: 4000 });
+  const queue = client.queue(unique());
+  await queue.push(1);
+  await using lock = await client.locks.acquire(unique());
+  const session = (await client.locks.query(lock.name)).held[0]?.clientId;
+  assert.ok((await post("/v1/queue/next", { queue: queue.name, session, client_renews: true })).jobs);
+  await reaches(queue, { available: 1 });
+});
+
+test("an acknowledgement whose response is lost is not reported as Lost", async (t) => {
+  const proxy = await interceptOnce(t, "/v1/queue/acknowledge", (call) => call.dropResponse());
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  await queue.push(1);
+  const errors: unknown[] = [];
+  const worker = queue.work(Boolean, { onError: (error) => errors.push(error) });
+  await drained(queue);
+  await worker.stop();
+  assert.deepEqual(errors, []);
+});
+
+test("a worker continues after its session has expired", async (t) => {
+  const client = await connect(t);
+  const queue = client.queue(unique());
+  const payload = new Promise((resolve) => queue.work((job) => resolve(job.payload)));
+  await reaches(queue, { idleWorkers: 1 });
+  await expireSession(client);
+  await queue.push("later");
+  assert.equal(await payload, "later");
+});
+
+test("a worker stops with Invalid if the server rejects its queue's name", async (t) => {
+  await assert.rejects((await connect(t)).queue("a/b").work(Boolean).done, Invalid);
+});
+
+test("a handler can stop its worker and close the client, and its job is still acknowledged", async (t) => {
+  const [client, queue] = [await connect(t), await newQueue(t)];
+  await queue.push(1);
+  const worker = client.queue(queue.name).work(async (): Promise<void> => {
+    await worker.stop();
+    await client.close();
+  });
+  await worker.done;
+  const { available, claimed } = await queue.stats();
+  assert.equal(available + claimed, 0);
+});

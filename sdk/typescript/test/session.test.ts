@@ -1,0 +1,163 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { Closed, Lost, Unavailable } from "baton-client";
+
+import { aborted, block, connect, expireSession, interceptOnce, mock, post, server, unique, until, waiters } from "./support.js";
+
+const TTL = 2000;
+const [ACQUIRE, RELEASE, RENEW, CLOSE, WATCH] = [
+  "/v1/session/acquire",
+  "/v1/session/release",
+  "/v1/session/renew",
+  "/v1/session/close",
+  "/v1/session/watch",
+];
+
+test("renewals keep a hold beyond its TTL", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  await using lock = await (await connect(t, { endpoints: proxy.endpoint, ttl: 3000 })).locks.acquire(unique());
+  await until(() => lock.signal.aborted || proxy.calls.filter((call) => call.path === RENEW).length > 3);
+  assert.doesNotThrow(() => lock.check());
+});
+
+test("after a blocked event loop, the first check fails and the request rejects with Lost", async (t) => {
+  const { locks } = await connect(t, { ttl: TTL });
+  const request = locks.request(unique(), (lock) => {
+    block(TTL);
+    assert.throws(() => lock.check(), Lost);
+    assert.ok(lock.signal.aborted);
+  });
+  await assert.rejects(request, { name: "Lost", code: "RENEWAL_FAILED" });
+});
+
+test(
+  "a system suspend counts against the deadline",
+  { skip: process.platform !== "linux" && "only Linux has a second clock" },
+  async (t) => {
+    const lock = await (await connect(t)).locks.acquire(unique());
+    const os = (await import("node:os")).default;
+    const resumed = os.uptime() + 60;
+    t.mock.method(os, "uptime", () => resumed);
+    assert.throws(() => lock.check(), { code: "RENEWAL_FAILED" });
+  },
+);
+
+test("unanswered renewals abort the signal, and the session is closed only after the work has returned", async (t) => {
+  const proxy = await mock(t, (call) => call.path === RENEW || call.forward());
+  const client = await connect(t, { endpoints: proxy.endpoint, ttl: TTL });
+  const ends = (): number => proxy.calls.filter((call) => call.path === CLOSE || call.path === RELEASE).length;
+  const request = client.locks.request(unique(), async (lock) => {
+    await aborted(lock.signal);
+    await client.capabilities();
+    assert.equal(ends(), 0);
+  });
+  await assert.rejects(request, { code: "RENEWAL_FAILED" });
+  await until(() => ends() > 0);
+});
+
+test("a waiter joins again with a new session", async (t) => {
+  const [holder, waiter] = [await connect(t), await connect(t)];
+  const held = await holder.locks.acquire(unique());
+  const waiting = waiter.locks.request(held.name, () => "granted");
+  await waiters(holder, held.name, 1);
+  await expireSession(waiter);
+  await held.release();
+  assert.equal(await waiting, "granted");
+});
+
+test("a waiter outlasts an outage that is longer than the TTL and the call timeout", async (t) => {
+  let isDown = false;
+  const proxy = await mock(t, (call) => (isDown ? call.refuse("UNAVAILABLE") : call.forward()));
+  const [holder, waiter] = [await connect(t), await connect(t, { endpoints: proxy.endpoint, ttl: TTL, commandTimeout: 3000 })];
+  const held = await holder.locks.acquire(unique());
+  const waiting = waiter.locks.request(held.name, () => "granted");
+  await waiters(waiter, held.name, 1);
+  isDown = true;
+  await waiters(holder, held.name, 0);
+  await assert.rejects(waiter.locks.acquire(unique()), Unavailable);
+  await held.release();
+  isDown = false;
+  assert.equal(await waiting, "granted");
+});
+
+test("a session ID above 2^53 is sent back exactly", async (t) => {
+  const session = "9223372036854775783";
+  const responses: Record<string, object> = {
+    "/v1/session/open": { session, ttl_ms: 60_000, safe_ms: 54_000 },
+    [ACQUIRE]: { state: "HELD", fencing_token: "9007199254740993" },
+  };
+  const fake = await mock(t, (call) => call.path === WATCH || call.reply(200, responses[call.path] ?? {}));
+  const { locks } = await connect(t, { endpoints: fake.endpoint });
+  assert.equal(await locks.request("a", (lock) => lock.token), 9007199254740993n);
+  assert.equal(fake.calls.find((call) => call.path === RELEASE)?.body.session, session);
+});
+
+test("an acquisition whose response is lost takes effect once", async (t) => {
+  const proxy = await interceptOnce(t, ACQUIRE, (call) => call.dropResponse());
+  const { locks } = await connect(t, { endpoints: proxy.endpoint });
+  await using lock = await locks.acquire(unique());
+  const { held, pending } = await locks.query(lock.name);
+  assert.deepEqual(
+    [...held, ...pending].map((info) => info.token),
+    [lock.token],
+  );
+});
+
+test("a stale hold ID is retried with a new one", async (t) => {
+  const proxy = await interceptOnce(t, ACQUIRE, (call) => call.refuse("STALE_HOLD_ID"));
+  await (await connect(t, { endpoints: proxy.endpoint })).locks.request(unique(), Boolean);
+  assert.deepEqual(
+    proxy.calls.filter((call) => call.path === ACQUIRE).map((call) => call.body.id),
+    ["1", "2"],
+  );
+});
+
+test("an acquisition that arrives after its cancellation has no effect", async (t) => {
+  const [controller, name] = [new AbortController(), unique()];
+  const proxy = await interceptOnce(t, ACQUIRE, () => controller.abort());
+  const { locks } = await connect(t, { endpoints: proxy.endpoint });
+  await assert.rejects(locks.acquire(name, { signal: controller.signal }), { name: "AbortError" });
+  await assert.rejects(post(ACQUIRE, proxy.calls.find((call) => call.path === ACQUIRE)?.body ?? {}), /STALE_HOLD_ID/);
+});
+
+test("a release that cannot be delivered is retried in the background", async (t) => {
+  let isCut = true;
+  const proxy = await mock(t, (call) => (isCut && call.path === RELEASE ? call.refuse("OVERLOADED") : call.forward()));
+  const [client, other, name] = [await connect(t, { endpoints: proxy.endpoint, commandTimeout: 2000 }), await connect(t), unique()];
+  await client.locks.request(name, Boolean);
+  assert.equal((await other.locks.query(name)).held.length, 1);
+  isCut = false;
+  await until(async () => (await other.locks.query(name)).held.length === 0);
+});
+
+test("without news of a forced release, a fenced write and the release still report it", async (t) => {
+  const proxy = await mock(t, (call) => (call.path === WATCH ? call.refuse("OVERLOADED") : call.forward()));
+  const [{ locks, kv }, key] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
+  const [writer, idle] = [await locks.acquire(unique()), await locks.acquire(unique())];
+  for (const lock of [writer, idle]) await (await server()).revoke(lock);
+  await assert.rejects(writer.put(key, "late"), Lost);
+  assert.equal(await kv.get(key), null);
+  await assert.rejects(idle.release(), Lost);
+});
+
+test("close frees the locks, tells their holders and rejects waiters and later calls", async (t) => {
+  const [client, other] = [await connect(t), await connect(t)];
+  const held = await client.locks.acquire(unique());
+  const waiting = assert.rejects(client.locks.acquire(held.name), Closed);
+  await waiters(other, held.name, 1);
+  await client.close();
+  await waiting;
+  assert.ok(held.signal.reason instanceof Lost);
+  assert.deepEqual(await other.locks.query(held.name), { held: [], pending: [] });
+  await assert.rejects(client.kv.get("a"), Closed);
+});
+
+test("many holds share a bounded number of connections, and close leaves none", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const client = await connect(t, { endpoints: proxy.endpoint, commandTimeout: 60_000 });
+  await Promise.all(Array.from({ length: 200 }, () => client.locks.acquire(unique())));
+  await until(async () => (await proxy.connections()) <= 18);
+  await client.close();
+  await until(async () => (await proxy.connections()) === 0);
+});

@@ -1,0 +1,111 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { Unavailable, Unsupported } from "baton-client";
+
+import { connect, interceptOnce, mock, refusingEndpoint, server, unique, until, type Call } from "./support.js";
+
+const FAULTS: Record<string, (call: Call) => void> = {
+  silence: () => undefined,
+  "a closed connection": (call) => call.response.destroy(),
+  "a proxy's error page": (call) => call.reply(502, "<html>Bad Gateway</html>"),
+  "a proxy's JSON error": (call) => call.reply(503, { code: 503, message: "no upstream" }),
+  "a redirect": (call) => void call.response.writeHead(307, { Location: "/elsewhere" }).end(),
+  "HTML with status 200": (call) => call.reply(200, "<html></html>"),
+  "a truncated body": (call) => call.response.writeHead(200, { "Content-Length": 99 }).write("{", () => call.response.destroy()),
+  "an unknown route": (call) => call.reply(404, { code: 5, message: "Not Found" }),
+  UNAVAILABLE: (call) => call.refuse("UNAVAILABLE"),
+};
+
+for (const [name, fault] of Object.entries(FAULTS)) {
+  test(`calls and streams fail over after ${name}`, async (t) => {
+    const endpoints = [(await mock(t, fault)).endpoint, (await server()).endpoint];
+    const [caller, streamer] = [await connect(t, { endpoints }), await connect(t, { endpoints })];
+    const [value] = await Promise.all([caller.counter(unique()).add(), streamer.barrier(unique()).wait()]);
+    assert.equal(value, 1n);
+  });
+}
+
+test("the client stays at the endpoint that it failed over to", async (t) => {
+  const first = await mock(t, (call) => call.refuse("UNAVAILABLE"));
+  const second = await mock(t, (call) => call.reply(200, {}));
+  const client = await connect(t, { endpoints: [first.endpoint, second.endpoint] });
+  await client.capabilities();
+  await client.capabilities();
+  assert.equal(first.calls.length, 1);
+});
+
+test("Unavailable names each endpoint, for a write that was never sent and for a lock", async (t) => {
+  const endpoints = [await refusingEndpoint(), await refusingEndpoint()];
+  const client = await connect(t, { endpoints, commandTimeout: 1000 });
+  const expected = {
+    name: "Unavailable",
+    message: new RegExp(endpoints.map((endpoint) => `${endpoint}: connect ECONNREFUSED`).join(".*")),
+  };
+  const calls = [client.kv.put("a", ""), client.locks.acquire("a"), client.locks.acquire("a")];
+  await Promise.all(calls.map((call) => assert.rejects(call, expected)));
+});
+
+test("an unanswered write is OutcomeUnknown, and an unanswered read is Unavailable", async (t) => {
+  const { kv } = await connect(t, { endpoints: (await mock(t, () => undefined)).endpoint, commandTimeout: 1000 });
+  await Promise.all([assert.rejects(kv.put("a", ""), { name: "OutcomeUnknown" }), assert.rejects(kv.get("a"), Unavailable)]);
+});
+
+test("a write whose response is lost takes effect once", async (t) => {
+  const proxy = await interceptOnce(t, "/v1/counter", (call) => call.dropResponse());
+  const counter = (await connect(t, { endpoints: proxy.endpoint })).counter(unique());
+  assert.deepEqual([await counter.add(), await counter.get()], [1n, 1n]);
+});
+
+test("a member that is slower than the first attempt's timeout still serves the call", async (t) => {
+  const slow = await mock(t, (call) => setTimeout(() => call.reply(200, { version: "slow" }), 1700));
+  assert.equal((await (await connect(t, { endpoints: slow.endpoint, commandTimeout: 60_000 })).capabilities()).version, "slow");
+});
+
+test("a route that no endpoint has is Unsupported", async (t) => {
+  const old = await mock(t, (call) => call.reply(404, "Not Found"));
+  await assert.rejects((await connect(t, { endpoints: old.endpoint })).locks.acquire("a"), Unsupported);
+});
+
+test("a final error keeps the server's reason and is not retried", async (t) => {
+  const full = await mock(t, (call) => call.refuse("QUOTA_EXCEEDED"));
+  await assert.rejects((await connect(t, { endpoints: full.endpoint })).kv.put("a", ""), {
+    name: "QuotaExceeded",
+    reason: "QUOTA_EXCEEDED",
+  });
+  assert.equal(full.calls.length, 1);
+});
+
+test("leaving an endpoint moves its streams to the next one", async (t) => {
+  const frozen = await mock(t, (call) =>
+    call.path === "/v1/barrier/wait" ? call.response.write('{"result":{}}\n') : call.refuse("UNAVAILABLE"),
+  );
+  const client = await connect(t, { endpoints: [frozen.endpoint, (await server()).endpoint] });
+  const waiting = client.barrier(unique()).wait({ timeout: 15_000 });
+  await until(() => frozen.calls.length > 0);
+  await client.capabilities();
+  await assert.doesNotReject(waiting);
+});
+
+test("an observer drops duplicates and older revisions across reconnects", async (t) => {
+  const line = (revision: number, value: string): string =>
+    `${JSON.stringify({ result: { revision: String(revision), leader: { value, fencing_token: String(revision) } } })}\n`;
+  const bodies = [line(5, "b") + line(5, "b"), line(3, "a") + line(7, "c")];
+  const fake = await mock(t, (call) => call.reply(200, bodies.shift() ?? ""));
+  const seen = [];
+  for await (const leader of (await connect(t, { endpoints: fake.endpoint })).election("e").observe()) {
+    if (seen.push(leader?.value) === 2) break;
+  }
+  assert.deepEqual(seen, ["b", "c"]);
+});
+
+test("a stream is decoded across chunks that split a character", async (t) => {
+  const bytes = Buffer.from('{"result":{"values":{"k":"🔒"},"revision":"1"}}\n');
+  const cut = bytes.indexOf("🔒") + 2;
+  const fake = await mock(t, ({ response }) => {
+    response.write(bytes.subarray(0, cut));
+    setTimeout(() => response.write(bytes.subarray(cut)), 20);
+  });
+  await using config = await (await connect(t, { endpoints: fake.endpoint })).config("p").load();
+  assert.equal(config.values.k, "🔒");
+});
