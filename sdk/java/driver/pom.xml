@@ -11,6 +11,7 @@
   <description>Driver for the conformance scenarios</description>
 
   <properties>
+    <module.name>baton.driver</module.name>
     <maven.install.skip>true</maven.install.skip>
   </properties>
 

@@ -11,6 +11,7 @@
   <description>Tests of the client against a real server</description>
 
   <properties>
+    <module.name>baton.tests</module.name>
     <maven.install.skip>true</maven.install.skip>
   </properties>
 

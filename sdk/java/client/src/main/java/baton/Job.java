@@ -3,7 +3,6 @@ package baton;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 
@@ -14,19 +13,7 @@ public final class Job extends Grant {
     private final Map<String, Json> results = new ConcurrentHashMap<>();
     private volatile long timeLimit = Clock.NEVER;
 
-    final Session.Member member = new Session.Member() {
-        @Override
-        public void lose(LostException cause) {
-            Job.this.lose(cause);
-        }
-
-        @Override
-        public void claimsAt(long revision, Set<Long> tokens) {
-            if (token() <= revision && !tokens.contains(token())) {
-                lose(new LostException(LostException.Code.JOB_REMOVED, "it was cancelled, or another client ended it"));
-            }
-        }
-    };
+    private final Session.Member member = this::lose;
 
     Job(Context context, Session session, String queue, Json fields) {
         super(context, session, "job " + fields.text("id") + " of queue \"" + queue + "\"");
@@ -88,6 +75,17 @@ public final class Job extends Grant {
 
     static byte[] payload(Json job) {
         return job.has("data") ? job.bytes("data") : job.text("text").getBytes(StandardCharsets.UTF_8);
+    }
+
+    /** Makes the session report a loss to this job, and stay open until {@link #detach}. */
+    void attach() {
+        session.claims.add(token(), this::lose);
+        session.add(member);
+    }
+
+    void detach() {
+        session.claims.remove(token());
+        session.remove(member);
     }
 
     List<Json> results() {

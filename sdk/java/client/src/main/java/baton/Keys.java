@@ -78,7 +78,7 @@ public final class Keys {
 
     /**
      * Creates a key that expires after {@code ttl}, whether or not this process lives. Returns nothing if the key
-     * exists. The server raises a TTL to its minimum, by default 300 ms, and a leader failover can extend it.
+     * exists. The TTL must be at least {@link Client.Capabilities#minTtl}, and a leader failover can extend it.
      */
     public Optional<ExpiringKey> putIfAbsent(String key, String value, Duration ttl) {
         // The read spares the usual loser of a race three writes.

@@ -8,7 +8,6 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
-import java.util.stream.Collectors;
 
 /**
  * A lease that this client renews, and the holds and jobs that depend on it.
@@ -21,6 +20,7 @@ final class Session {
     private static final long CLOCK_CHECK_INTERVAL = Clock.millis(500);
 
     final long id;
+    final Claims claims = new Claims();
 
     private final long ttl;
     private final Transport transport;
@@ -38,9 +38,6 @@ final class Session {
         void lose(LostException cause);
 
         default void update(Json holdStatus) {}
-
-        /** Receives the fencing tokens of the session's job claims at a revision. */
-        default void claimsAt(long revision, Set<Long> tokens) {}
     }
 
     private Session(Json opened, long sentAt, Transport transport, Threads threads) {
@@ -133,13 +130,21 @@ final class Session {
             }
         }
         if (news.has("claims")) {
-            Json claims = news.object("claims");
-            Set<Long> tokens = claims.list("jobs", Json.class).stream()
-                    .map(claim -> claim.number("fencing_token"))
-                    .collect(Collectors.toSet());
-            members().forEach(member -> member.claimsAt(claims.number("revision"), tokens));
+            claims.reconcile(news.object("claims")).forEach(stray -> threads.background(() -> giveBack(stray)));
         }
         return true;
+    }
+
+    private void giveBack(Json claim) {
+        Json request = Json.of("queue", claim.text("queue"))
+                .with("id", claim.text("id"))
+                .with("fencing_token", claim.number("fencing_token"));
+        try {
+            run(transport.newCall("/v1/queue/return", request).write());
+        } catch (BatonException e) {
+            // The job may have finished since the report. Otherwise the next report lists it again.
+            Threads.LOG.log(Level.DEBUG, "cannot return an unknown claim: " + e.getMessage());
+        }
     }
 
     private synchronized List<Member> members() {

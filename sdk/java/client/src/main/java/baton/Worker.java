@@ -41,8 +41,9 @@ public final class Worker implements AutoCloseable {
     @FunctionalInterface
     public interface Handler {
         /**
-         * Processes a job. Returning acknowledges it, and throwing fails it; see {@link JobFailedException}. The thread is
-         * interrupted if the job is lost or a stopping worker's grace period ends. To give up, throw any exception.
+         * Processes a job. Returning acknowledges it, and throwing fails it; see {@link JobFailedException}. The
+         * thread is interrupted if the job is lost or a stopping worker's grace period ends. To give up, throw any
+         * exception.
          */
         void handle(Job job) throws Exception;
     }
@@ -152,6 +153,15 @@ public final class Worker implements AutoCloseable {
             policy = context.transport.run(task.track(get)).object("policy");
         }
         Session session = Threads.uninterruptibly(() -> context.session(Clock.after(context.settings.timeout)));
+        long poll = session.claims.beginPoll();
+        try {
+            claim(session, free);
+        } finally {
+            session.claims.endPoll(poll);
+        }
+    }
+
+    private void claim(Session session, int free) {
         Json request = session.request()
                 .with("queue", queue)
                 .with("client_renews", true)
@@ -203,13 +213,13 @@ public final class Worker implements AutoCloseable {
         }
         int maxAttempts = attempts();
         long limit = timeLimit != 0 ? timeLimit : Clock.millis(policy.number("time_limit_ms"));
-        job.session.add(job.member);
+        job.attach();
         pool.execute(() -> {
             isHandlerThread.set(true);
             try {
                 runner.run(job, maxAttempts, limit);
             } finally {
-                job.session.remove(job.member);
+                job.detach();
                 synchronized (running) {
                     running.remove(job);
                     running.notifyAll();

@@ -6,6 +6,7 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
@@ -37,14 +38,14 @@ public final class BatonServer implements AutoCloseable {
         command.addAll(flags);
         Process process;
         try {
-            process = new ProcessBuilder(command)
-                    .redirectError(ProcessBuilder.Redirect.INHERIT)
-                    .start();
+            process = new ProcessBuilder(command).start();
         } catch (IOException e) {
             throw new IllegalStateException(
                     "cannot run \"" + binary + "\": build it with cargo, then set BATON_BATOND or add it to the PATH",
                     e);
         }
+        // Unlike an inherited descriptor, System.err is captured by test runners.
+        inBackground(() -> process.getErrorStream().transferTo(System.err));
         String url = firstLine(process);
         if (url == null || !url.startsWith("http")) {
             stop(process);
@@ -53,11 +54,16 @@ public final class BatonServer implements AutoCloseable {
         return new BatonServer(process, url);
     }
 
-    private static String firstLine(Process process) {
-        FutureTask<String> line = new FutureTask<>(process.inputReader()::readLine);
-        Thread reader = new Thread(line, "batond-output");
+    private static <T> FutureTask<T> inBackground(Callable<T> read) {
+        FutureTask<T> task = new FutureTask<>(read);
+        Thread reader = new Thread(task, "batond-output");
         reader.setDaemon(true);
         reader.start();
+        return task;
+    }
+
+    private static String firstLine(Process process) {
+        FutureTask<String> line = inBackground(process.inputReader()::readLine);
         try {
             return line.get(TIMEOUT_SECONDS, TimeUnit.SECONDS);
         } catch (InterruptedException e) {
@@ -91,10 +97,11 @@ public final class BatonServer implements AutoCloseable {
     }
 
     private static void stop(Process process) {
-        process.destroy();
+        // Process.destroy would also close the pipes, and drop the last messages.
+        process.toHandle().destroy();
         process.onExit()
                 .completeOnTimeout(process, TIMEOUT_SECONDS, TimeUnit.SECONDS)
                 .join();
-        process.destroyForcibly();
+        process.toHandle().destroyForcibly();
     }
 }

@@ -25,11 +25,10 @@ import net.javacrumbs.shedlock.support.LockException;
  */
 public final class BatonLockProvider implements ExtensibleLockProvider {
     private static final System.Logger LOG = System.getLogger("baton.shedlock");
-    /** Leases cannot be shorter than this by default, so an unlock waits out a shorter rest of lockAtLeastFor. */
-    private static final Duration MIN_LEASE = Duration.ofMillis(300);
 
     private final Client client;
     private final String prefix;
+    private volatile Duration minLease;
 
     /** Creates a provider whose keys are {@code shedlock/NAME}. */
     public BatonLockProvider(Client client) {
@@ -46,12 +45,16 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
     public Optional<SimpleLock> lock(LockConfiguration configuration) {
         String name = prefix + Names.escape(configuration.getName());
         long start = System.nanoTime();
-        return translate(() -> client.kv().putIfAbsent(name, client.label(), lease(configuration)))
+        return translate(() -> client.kv().putIfAbsent(name, client.label(), lease(configuration.getLockAtMostFor())))
                 .map(key -> new BatonLock(key, configuration, start));
     }
 
-    private static Duration lease(LockConfiguration configuration) {
-        return configuration.getLockAtMostFor().isZero() ? MIN_LEASE : configuration.getLockAtMostFor();
+    /** Raises a duration to the cluster's shortest lease. */
+    private Duration lease(Duration wanted) {
+        if (minLease == null) {
+            minLease = client.capabilities().minTtl();
+        }
+        return wanted.compareTo(minLease) < 0 ? minLease : wanted;
     }
 
     private static <T> T translate(Supplier<T> call) {
@@ -62,7 +65,7 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
         }
     }
 
-    private static final class BatonLock extends AbstractSimpleLock {
+    private final class BatonLock extends AbstractSimpleLock {
         private final ExpiringKey key;
         private final long start;
 
@@ -75,8 +78,9 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
         @Override
         protected void doUnlock() {
             Duration rest = restOf(lockConfiguration.getLockAtLeastFor());
-            boolean waitedOut = rest.compareTo(MIN_LEASE) < 0 && sleep(rest);
-            if (!translate(() -> waitedOut ? key.delete() : key.expireIn(rest))) {
+            // A rest that is too short for a lease is waited out, so that the lock is not kept longer than asked.
+            boolean waitedOut = rest.compareTo(minLease) < 0 && sleep(rest);
+            if (!translate(() -> waitedOut ? key.delete() : key.expireIn(lease(rest)))) {
                 LOG.log(Level.WARNING, "lock \"" + lockConfiguration.getName() + "\" was lost while its task ran");
             }
         }
@@ -89,7 +93,7 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
                 translate(key::delete);
                 return Optional.empty();
             }
-            return translate(() -> key.expireIn(lease(extended)))
+            return translate(() -> key.expireIn(lease(extended.getLockAtMostFor())))
                     ? Optional.of(new BatonLock(key, extended, now))
                     : Optional.empty();
         }

@@ -1,0 +1,106 @@
+package baton;
+
+import static baton.MockServer.clientOf;
+import static baton.MockServer.error;
+import static baton.MockServer.response;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.Test;
+
+class SessionTest {
+    private static final String HELD = response(200, "{'state':'HELD','fencing_token':'5'}");
+
+    /** Returns a server with a working session, except for the responses to one RPC. */
+    private static MockServer server(int safeMillis, String rpc, Supplier<String> responses) throws IOException {
+        return new MockServer(request -> switch (request.path().equals("/v1/session/" + rpc) ? "" : request.path()) {
+            case "" -> responses.get();
+            case "/v1/session/open", "/v1/session/renew" ->
+                response(200, "{'session':'1','ttl_ms':" + safeMillis + ",'safe_ms':" + safeMillis + "}");
+            case "/v1/session/watch" -> MockServer.stream("{}");
+            case "/v1/session/acquire" -> HELD;
+            default -> response(200, "{}");
+        });
+    }
+
+    private static List<Long> ids(MockServer server, String rpc) {
+        return server.requestsTo("/v1/session/" + rpc).stream()
+                .map(request -> request.body().number("id"))
+                .toList();
+    }
+
+    @Test
+    void aStaleIdIsReplacedAndNotReleased() throws Exception {
+        AtomicInteger calls = new AtomicInteger();
+        try (MockServer server =
+                        server(60_000, "acquire", () -> calls.getAndIncrement() == 0 ? error("STALE_HOLD_ID") : HELD);
+                Client client = clientOf(server).build()) {
+            client.lock("a").acquire().close();
+            assertEquals(List.of(1L, 2L), ids(server, "acquire"));
+            assertEquals(List.of(2L), ids(server, "release"));
+        }
+    }
+
+    @Test
+    void anUnansweredAcquireIsReleased() throws Exception {
+        try (MockServer server = server(60_000, "acquire", () -> null);
+                Client client = clientOf(server).timeout(Duration.ofSeconds(3)).build()) {
+            assertThrows(UnavailableException.class, () -> client.lock("a").acquire());
+            assertEquals(List.of(1L), ids(server, "release"));
+        }
+    }
+
+    @Test
+    void aReleaseThatFailsContinuesInTheBackground() throws Exception {
+        AtomicBoolean healed = new AtomicBoolean();
+        CountDownLatch delivered = new CountDownLatch(1);
+        Supplier<String> release = () -> {
+            if (!healed.get()) {
+                return error("UNAVAILABLE");
+            }
+            delivered.countDown();
+            return response(200, "{}");
+        };
+        try (MockServer server = server(60_000, "release", release);
+                Client client = clientOf(server).timeout(Duration.ofSeconds(2)).build()) {
+            client.lock("a").acquire().close();
+            healed.set(true);
+            assertTrue(delivered.await(1, TimeUnit.MINUTES));
+        }
+    }
+
+    @Test
+    void aLossThatOnlyTheReleaseReportsIsThrown() throws Exception {
+        try (MockServer server = server(60_000, "release", () -> response(200, "{'lost':{'code':'RELEASED'}}"));
+                Client client = clientOf(server).build()) {
+            Hold hold = client.lock("a").acquire();
+            assertEquals(
+                    LostException.Code.RELEASED,
+                    assertThrows(LostException.class, hold::close).code());
+        }
+    }
+
+    @Test
+    void aSessionThatWasNotRenewedIsClosedOnlyAfterItsHoldsAreReleased() throws Exception {
+        try (MockServer server = server(2000, "renew", () -> "");
+                Client client = clientOf(server).build()) {
+            Hold hold = client.lock("a").acquire();
+            assertEquals(
+                    LostException.Code.RENEWAL_FAILED, hold.whenLost().get().code());
+            assertEquals(List.of(), ids(server, "close"));
+            assertThrows(LostException.class, hold::close);
+            while (ids(server, "close").isEmpty()) {
+                Thread.sleep(10);
+            }
+        }
+    }
+}

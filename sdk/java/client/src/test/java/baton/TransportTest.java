@@ -1,0 +1,137 @@
+package baton;
+
+import static baton.MockServer.clientOf;
+import static baton.MockServer.error;
+import static baton.MockServer.response;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+class TransportTest {
+    private static final String SEVEN = response(200, "{'value':'7'}");
+    private static final String REQUEST_ID = "grpc-metadata-baton-request-id";
+    private static final Duration SHORT = Duration.ofSeconds(2);
+
+    static Stream<String> failures() {
+        return Stream.of(
+                null,
+                "",
+                "HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{",
+                "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-1\r\n",
+                "HTTP/1.1 307 Moved\r\nLocation: /elsewhere\r\nContent-Length: 0\r\n\r\n",
+                "SSH-2.0\r\n",
+                response(200, "<html>"),
+                response(502, "<html>"),
+                response(404, "no such page"),
+                error("UNAVAILABLE"),
+                error("OUTCOME_UNKNOWN"));
+    }
+
+    @ParameterizedTest
+    @MethodSource("failures")
+    void aWriteFailsOverWithItsRequestIdAndTheClientStaysThere(String failure) throws Exception {
+        try (MockServer bad = new MockServer(request -> failure);
+                MockServer good = new MockServer(request -> SEVEN);
+                Client client = clientOf(bad, good).build()) {
+            assertEquals(7, client.counter("c").add(1));
+            assertEquals(7, client.counter("c").add(1));
+            assertEquals(1, bad.requests.size());
+            String id = bad.requests.get(0).headers().get(REQUEST_ID);
+            assertEquals(id, good.requests.get(0).headers().get(REQUEST_ID));
+            assertNotEquals(id, good.requests.get(1).headers().get(REQUEST_ID));
+        }
+    }
+
+    @Test
+    void anUnansweredWriteIsOutcomeUnknownButAReadIsUnavailable() throws Exception {
+        try (MockServer server = new MockServer(request -> null);
+                Client client = clientOf(server).timeout(SHORT).build()) {
+            assertThrows(
+                    OutcomeUnknownException.class, () -> client.counter("c").add(1));
+            assertThrows(UnavailableException.class, () -> client.counter("c").get());
+        }
+    }
+
+    @Test
+    void unavailableNamesEachEndpoint() throws Exception {
+        try (MockServer first = new MockServer(request -> error("UNAVAILABLE"));
+                MockServer second = new MockServer(request -> error("UNAVAILABLE"));
+                Client client = clientOf(first, second).timeout(SHORT).build()) {
+            String message = assertThrows(UnavailableException.class, () -> client.counter("c")
+                            .get())
+                    .getMessage();
+            assertTrue(message.contains(first.address()) && message.contains(second.address()), message);
+        }
+    }
+
+    @Test
+    void aCallThatNoEndpointKnowsIsUnsupported() throws Exception {
+        try (MockServer server = new MockServer(request -> response(404, "{'code':5,'message':'Not Found'}"));
+                Client client = clientOf(server).build()) {
+            assertThrows(UnsupportedException.class, () -> client.lock("a").acquire());
+        }
+    }
+
+    @Test
+    void aReusedConnectionThatThePeerClosesDoesNotCauseAFailover() throws Exception {
+        AtomicInteger calls = new AtomicInteger();
+        try (MockServer first = new MockServer(request -> calls.incrementAndGet() == 2 ? null : SEVEN);
+                MockServer second = new MockServer(request -> SEVEN);
+                Client client = clientOf(first, second).build()) {
+            client.counter("c").get();
+            client.counter("c").get();
+            assertEquals(List.of(), second.requests);
+        }
+    }
+
+    @Test
+    void aRejectedTokenIsReplacedByANewLogin() throws Exception {
+        AtomicInteger logins = new AtomicInteger();
+        try (MockServer server = new MockServer(request -> {
+                    if (request.path().endsWith("authenticate")) {
+                        return response(200, "{'token':'t" + logins.incrementAndGet() + "'}");
+                    }
+                    return "t1".equals(request.headers().get("authorization")) ? error("UNAUTHENTICATED") : SEVEN;
+                });
+                Client client = clientOf(server).user("u", "p").build()) {
+            assertEquals(7, client.counter("c").get());
+            assertEquals(2, logins.get());
+        }
+    }
+
+    @Test
+    void aShortCallCompletesInAnInterruptedThreadAndKeepsTheStatus() throws Exception {
+        try (MockServer server = new MockServer(request -> SEVEN);
+                Client client = clientOf(server).build()) {
+            Thread.currentThread().interrupt();
+            assertEquals(7, client.counter("c").get());
+            assertTrue(Thread.interrupted());
+        }
+    }
+
+    @Test
+    void aWatchDropsOlderRevisionsAndDuplicates() throws Exception {
+        String stream = MockServer.stream(
+                "{'revision':'5','values':{'k':'a'}}",
+                "{'revision':'4','values':{'k':'old'}}",
+                "{'revision':'6','values':{'k':'a'}}",
+                "{'revision':'7','values':{'k':'b'}}");
+        BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+        try (MockServer server = new MockServer(request -> stream);
+                Client client = clientOf(server).build()) {
+            client.config("p/", values -> seen.add(values.get("k")));
+            assertEquals(List.of("a", "b"), List.of(seen.take(), seen.take()));
+        }
+    }
+}

@@ -1,0 +1,108 @@
+package baton.shedlock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import baton.Client;
+import baton.junit.BatonExtension;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockExtender;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+@ExtendWith(BatonExtension.class)
+class BatonLockProviderTest {
+    private static final Duration HOUR = Duration.ofHours(1);
+    private static final Duration SECOND = Duration.ofSeconds(1);
+
+    private static LockConfiguration config(String name, Duration atMost, Duration atLeast) {
+        return new LockConfiguration(Instant.now(), name, atMost, atLeast);
+    }
+
+    private static boolean execute(Client client, LockConfiguration config, Runnable task) {
+        AtomicBoolean ran = new AtomicBoolean();
+        Runnable recorded = () -> {
+            task.run();
+            ran.set(true);
+        };
+        // ShedLock treats a nested execution in one thread as reentrant.
+        CompletableFuture.runAsync(
+                        () -> new DefaultLockingTaskExecutor(new BatonLockProvider(client))
+                                .executeWithLock(recorded, config),
+                        work -> new Thread(work).start())
+                .join();
+        return ran.get();
+    }
+
+    private static boolean isFree(Client client, String name) {
+        return execute(client, config(name, HOUR, Duration.ZERO), () -> {});
+    }
+
+    private static void awaitFree(Client client, String name) throws InterruptedException {
+        while (!isFree(client, name)) {
+            Thread.sleep(20);
+        }
+    }
+
+    @Test
+    void aRunningTaskBlocksOnlyItsOwnName(Client client, Client other) {
+        assertTrue(execute(client, config("orders/42", HOUR, Duration.ZERO), () -> {
+            assertFalse(isFree(other, "orders/42"));
+            assertTrue(isFree(other, "orders"));
+        }));
+        assertTrue(isFree(other, "orders/42"));
+    }
+
+    @Test
+    void lockAtLeastForOutlivesTheClient(Client client, Client other) {
+        assertTrue(execute(client, config("outlives", HOUR, HOUR), () -> {}));
+        client.close();
+        assertFalse(isFree(other, "outlives"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {100, 1000})
+    void anUnlockFreesTheLockOnceLockAtLeastForHasPassed(int millis, Client client) throws Exception {
+        long start = System.nanoTime();
+        assertTrue(execute(client, config("least", HOUR, Duration.ofMillis(millis)), () -> {}));
+        awaitFree(client, "least");
+        assertTrue(System.nanoTime() - start >= TimeUnit.MILLISECONDS.toNanos(millis));
+    }
+
+    @Test
+    void lockAtMostForFreesTheLockAndALateUnlockHarmsNoSuccessor(Client client) throws Exception {
+        BatonLockProvider provider = new BatonLockProvider(client);
+        SimpleLock stuck = provider.lock(config("most", SECOND, Duration.ZERO)).orElseThrow();
+        awaitFree(client, "most");
+        provider.lock(config("most", HOUR, Duration.ZERO)).orElseThrow();
+        stuck.unlock();
+        assertFalse(isFree(client, "most"));
+    }
+
+    @Test
+    void aTaskExtendsItsLock(Client client) {
+        assertTrue(execute(
+                client, config("extended", HOUR, Duration.ZERO), () -> LockExtender.extendActiveLock(HOUR, HOUR)));
+        assertFalse(isFree(client, "extended"));
+    }
+
+    @Test
+    void anExpiredLockCannotBeExtended(Client client) throws Exception {
+        SimpleLock lock = new BatonLockProvider(client)
+                .lock(config("expired", Duration.ofMillis(1), Duration.ZERO))
+                .orElseThrow();
+        awaitFree(client, "expired");
+        assertEquals(Optional.empty(), lock.extend(HOUR, Duration.ZERO));
+    }
+}

@@ -1,0 +1,91 @@
+package baton.tests;
+
+import static baton.tests.Support.await;
+import static baton.tests.Support.queueLength;
+import static baton.tests.Support.sleepUntilInterrupted;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import baton.Candidate;
+import baton.Client;
+import baton.Election;
+import baton.Hold;
+import baton.junit.BatonExtension;
+import baton.junit.BatonServer;
+import java.io.IOException;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+@ExtendWith(BatonExtension.class)
+class ElectionTest {
+    @Test
+    void anObserverSeesTheLeaderProclaimAndResign(Client client) throws Exception {
+        Election election = client.election("observed");
+        BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+        election.observe(leader -> seen.add(leader.map(Election.Leader::value).orElse("none")));
+        assertEquals("none", seen.take());
+        try (Hold term = election.campaign("a").acquire()) {
+            assertEquals("a", seen.take());
+            term.proclaim("b");
+            assertEquals("b", seen.take());
+            assertEquals(Optional.of(new Election.Leader(term.token(), "b", client.label())), election.leader());
+        }
+        assertEquals("none", seen.take());
+    }
+
+    @Test
+    void aCandidateCampaignsAgainAfterALoss(Client client) throws Exception {
+        BlockingQueue<Hold> terms = new LinkedBlockingQueue<>();
+        try (Candidate candidate = client.election("again").run("a", term -> {
+            terms.add(term);
+            sleepUntilInterrupted();
+        })) {
+            Hold first = terms.take();
+            first.forceRelease();
+            assertTrue(terms.take().token() > first.token());
+            assertTrue(candidate.isLeader());
+        }
+        assertEquals(Optional.empty(), client.election("again").leader());
+    }
+
+    @Test
+    void closingTheClientWaitsForTheLeadersWorkBeforeItResigns(Client client, Client other) throws Exception {
+        CountDownLatch leading = new CountDownLatch(1);
+        AtomicBoolean ledToTheEnd = new AtomicBoolean();
+        client.election("closing").run("a", term -> {
+            leading.countDown();
+            term.whenLost().join();
+            ledToTheEnd.set(other.election("closing").leader().isPresent());
+        });
+        leading.await();
+        client.close();
+        assertTrue(ledToTheEnd.get());
+    }
+
+    @Test
+    void closingAWaitingCandidateLeavesTheQueue(BatonServer server, Client client) throws Exception {
+        client.election("waiting").campaign("a").acquire();
+        Candidate candidate = client.election("waiting").run("b", term -> {});
+        await(() -> queueLength(server, "waiting") == 2);
+        candidate.close();
+        assertEquals(1, queueLength(server, "waiting"));
+    }
+
+    @Test
+    void anExceptionOfTheWorkStopsTheCandidate(Client client) {
+        Candidate candidate = client.election("failing").run("a", term -> {
+            throw new IOException();
+        });
+        assertInstanceOf(
+                IOException.class,
+                assertThrows(ExecutionException.class, candidate::await).getCause());
+    }
+}
