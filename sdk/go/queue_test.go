@@ -169,6 +169,16 @@ func TestThePolicysTimeLimitFailsTheAttemptAfterTheHandlerReturns(t *testing.T) 
 	awaitStats(ctx, t, q, baton.QueueStats{Delayed: 1, IdleWorkers: 1})
 }
 
+func TestTheWorkersTimeLimitOverridesThePolicy(t *testing.T) {
+	ctx, s := start(t)
+	q := s.Client.Queue("q")
+	must(q.SetPolicy(ctx, baton.QueuePolicy{TimeLimit: time.Hour}))(t)
+	must(q.Push(ctx, "job"))(t)
+	a := receive(t, startWorker[string](ctx, t, q, baton.TimeLimit(time.Second)).attempts)
+	receive(t, a.ctx.Done())
+	isLost(t, a.Check(), baton.LossTimeLimit)
+}
+
 func TestACancelledJobSignalsItsHandler(t *testing.T) {
 	ctx, s := start(t)
 	q := s.NewClient(baton.Options{TTL: shortTTL}).Queue("q")
