@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use tonic::Status;
 
 use super::error::RpcError;
+use super::renewal_batches::Renew;
 use super::{Context, header};
 use crate::base::core_thread;
 use crate::core::ProposeError;
@@ -48,6 +49,28 @@ impl Ids {
                 return id.cast_signed();
             }
         }
+    }
+}
+
+impl Renew for Context {
+    /// Renews one or more leases locally or through the leader, retrying across leader changes.
+    async fn renew_all(&self, ids: &[i64]) -> Result<Vec<i64>, RpcError> {
+        let attempts = async {
+            loop {
+                let ttls = match self.core.is_leader() {
+                    true => self.core.renew_local(&self.lessor, ids, None).await,
+                    false => Box::pin(self.renew_at_leader(ids)).await,
+                };
+                if let Some(ttls) = ttls {
+                    return ttls;
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+                // Each attempt sends Raft a message, and thousands of them would delay the election.
+                let mut leadership = self.core.leadership();
+                let _ = Box::pin(leadership.wait_for(|l| l.leader != 0)).await;
+            }
+        };
+        self.within_request_timeout(attempts).await
     }
 }
 
@@ -99,24 +122,21 @@ impl Context {
         Ok(self.renew_all(&[id]).await?[0])
     }
 
-    /// Renews one or more leases locally or through the leader, retrying across leader changes. Returns the TTL of each.
-    async fn renew_all(&self, ids: &[i64]) -> Result<Vec<i64>, RpcError> {
-        let attempts = async {
-            loop {
-                let ttls = match self.core.is_leader() {
-                    true => self.core.renew_local(&self.lessor, ids, None).await,
-                    false => Box::pin(self.renew_at_leader(ids)).await,
-                };
-                if let Some(ttls) = ttls {
-                    return ttls;
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
-                // Each attempt sends Raft a message, and thousands of them would delay the election.
-                let mut leadership = self.core.leadership();
-                let _ = Box::pin(leadership.wait_for(|l| l.leader != 0)).await;
-            }
-        };
-        self.within_request_timeout(attempts).await
+    /// Like [`renew`](Self::renew), but may wait a few milliseconds to share its request with concurrent renewals.
+    pub(crate) async fn renew_in_batch(&self, id: i64) -> Result<i64, RpcError> {
+        // On the leader, the lease must not expire while its renewal waits for the batch.
+        self.lessor.extend(id);
+        self.renewals.renew(self, id).await
+    }
+
+    /// Returns the exact TTL of a lease that was just renewed.
+    pub(crate) async fn ttl_of_renewed(&self, id: i64) -> Result<Duration, RpcError> {
+        let ttl = || self.core.lease_view().ttl(id);
+        // Another member may have granted it a moment ago.
+        if ttl().is_none() {
+            Box::pin(self.core.read_barrier()).await?;
+        }
+        ttl().ok_or(RpcError::LeaseNotFound)
     }
 
     async fn renew_at_leader(&self, ids: &[i64]) -> Option<Vec<i64>> {

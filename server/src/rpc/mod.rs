@@ -9,6 +9,7 @@ mod priority;
 mod rate_limit;
 pub(crate) mod reason;
 pub(crate) mod receipt;
+mod renewal_batches;
 pub(crate) mod validate;
 pub(crate) mod write;
 
@@ -33,6 +34,7 @@ pub(crate) struct Context {
     pub admission: Admission,
     pub limits: Limits,
     pub lease_ids: Arc<lease::Ids>,
+    renewals: Arc<renewal_batches::RenewalBatches>,
 }
 
 impl Context {
@@ -41,6 +43,7 @@ impl Context {
             compactor: Arc::new(Compactor::new(limits.compaction_pace, core.pins().clone())),
             admission: Admission::new(core.clone()),
             lease_ids: Arc::new(lease::Ids::new(core.seed())),
+            renewals: Arc::default(),
             core,
             lessor,
             auth,
