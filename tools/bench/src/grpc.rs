@@ -161,9 +161,7 @@ impl Connection {
         path: &str,
         request: &impl Message,
     ) -> Result<A> {
-        let call = self.start(path, request, END_STREAM).await?;
-        let message = poll_fn(|context| call.poll(context.waker(), true)).await?;
-        Ok(A::decode(message)?)
+        self.start(path, request, END_STREAM).await?.finish().await
     }
 
     /// Starts a bidirectional streaming call.
@@ -171,7 +169,7 @@ impl Connection {
         self.start(path, first, 0).await
     }
 
-    /// Starts a server streaming call.
+    /// Starts a server streaming call, or a unary call whose response is read later.
     pub async fn server_stream(&self, path: &str, request: &impl Message) -> Result<Stream> {
         self.start(path, request, END_STREAM).await
     }
@@ -247,6 +245,12 @@ impl Stream {
 
     pub async fn next<A: Message + Default>(&self) -> Result<A> {
         let message = poll_fn(|context| self.poll(context.waker(), false)).await?;
+        Ok(A::decode(message)?)
+    }
+
+    /// Waits for the end of a call that has one response, and returns it.
+    pub async fn finish<A: Message + Default>(self) -> Result<A> {
+        let message = poll_fn(|context| self.poll(context.waker(), true)).await?;
         Ok(A::decode(message)?)
     }
 

@@ -11,7 +11,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use super::bulk::{Bulk, Shape, Tally};
-use super::holders::Holders;
+use super::holders::{Api, Holders};
 use super::monitor::Monitor;
 use super::servers::{MEMBERS, Servers};
 use super::verdict::{self, Column, per_member};
@@ -110,7 +110,7 @@ async fn measure(program: Program, options: &Options) -> Result<Outcome> {
     ensure!(saturating_rate > 0.0, "no bulk request completed");
 
     let count = usize::from(options.holders);
-    let holders = Holders::start(&urls, count, count, HOLDER_TTL);
+    let holders = Holders::start(&urls, count, count, HOLDER_TTL, Api::Etcd);
     holders.acquired(SETUP_TIMEOUT).await;
     let acquired = holders.counts().acquired;
     ensure!(acquired == count, "acquired {acquired} of {count} locks");

@@ -8,7 +8,7 @@ use baton_test_cluster::process::{Cluster, Program};
 use clap::{Args, value_parser};
 use tokio::time::sleep;
 
-use super::holders::{Holders, Lost};
+use super::holders::{Api, Holders, Lost};
 use super::monitor::Monitor;
 use super::servers::{MEMBERS, Servers};
 use super::verdict::{self, Column, per_member};
@@ -24,6 +24,12 @@ pub struct Options {
     /// Number of leases. Each holds one lock.
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
     leases: u32,
+    /// Uses Baton's client-renewed sessions instead of etcd's leases and lock service. Requires --alone, because etcd has none.
+    #[arg(long, requires = "alone")]
+    client_renewed: bool,
+    /// With --client-renewed, one in this many sessions waits for its lock and keeps a WatchSession stream open.
+    #[arg(long, default_value_t = 100, requires = "client_renewed", value_parser = value_parser!(u32).range(1..))]
+    watch_every: u32,
     /// Number of connections that share the leases.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(1..))]
     connections: u32,
@@ -110,11 +116,18 @@ pub async fn run(options: &Options) -> Result<()> {
 async fn measure(program: &Program, options: &Options) -> Result<Outcome> {
     let mut cluster = Cluster::start(program, MEMBERS).await?;
     let monitor = Monitor::start(&cluster);
+    let api = match options.client_renewed {
+        true => Api::Sessions {
+            watch_every: options.watch_every as usize,
+        },
+        false => Api::Etcd,
+    };
     let holders = Holders::start(
         &cluster.urls(),
         options.leases as usize,
         options.connections.min(options.leases) as usize,
         Duration::from_secs(options.ttl),
+        api,
     );
     let mut samples = Vec::new();
     for phase in [

@@ -1,11 +1,9 @@
-//! Lock holders that renew their leases as etcd's Go client does.
-//!
-//! A client has one connection, one keepalive stream and one timer for all of its leases. Every 500 ms it sends a renewal for each
-//! lease whose last response is older than a third of the TTL, so it repeats unanswered renewals. After a stream fails, it waits
-//! 500 ms, connects to another member and renews all leases.
+//! Lock holders, each with a lease of its own. A client has one connection and one timer for many of them.
+
+mod etcd;
+mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,21 +13,32 @@ use baton_proto::etcdserverpb as pb;
 use baton_recipes_core::txn;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use crate::grpc::{Connection, Stream};
-use crate::rpc::{self, KEEP_ALIVE, LEASES, RANGE};
+use crate::grpc::Connection;
+use crate::rpc::{self, LEASES, RANGE};
 
 const PREFIX: &str = "held/";
 /// Interval of the Go client's send loop, and its delay before it reopens a stream.
 const TICK: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum number of unanswered renewals on a stream. They fit in the smallest flow control window.
-const UNANSWERED_MAX: usize = 2000;
 /// Number of keys per request when reading the locks back.
 const PAGE: i64 = 10_000;
+
+/// The API that the holders use.
+#[derive(Clone, Copy)]
+pub enum Api {
+    /// etcd's leases and lock service.
+    Etcd,
+    /// Client-renewed sessions.
+    Sessions {
+        /// One in this many sessions has to wait for its lock, and keeps a WatchSession stream open.
+        watch_every: usize,
+    },
+}
 
 /// Running clients. Dropping it stops their renewals.
 pub struct Holders {
@@ -59,14 +68,15 @@ pub struct Lost {
 }
 
 struct Client {
+    api: Api,
     ttl: Duration,
+    connection: watch::Sender<Option<Connection>>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    connection: Option<Connection>,
-    /// Time of the last successful response for each lease that is being renewed.
+    /// Time of the last successful renewal of each lease that is being renewed.
     renewed: BTreeMap<i64, Instant>,
     leases: Vec<i64>,
     /// The key and lease of each acquired lock.
@@ -74,18 +84,26 @@ struct State {
     is_acquiring: bool,
     renewals: u64,
     longest_gap: Duration,
+    /// For each watched session, the highest ID of a hold that its stream has granted.
+    grants: BTreeMap<i64, watch::Receiver<u64>>,
+    watchers: JoinSet<()>,
 }
 
 impl Holders {
     /// Starts `clients` clients, which acquire `count` locks in total, each with a lease of its own.
-    pub fn start(urls: &[String], count: usize, clients: usize, ttl: Duration) -> Self {
+    pub fn start(urls: &[String], count: usize, clients: usize, ttl: Duration, api: Api) -> Self {
         let (mut all, mut tasks) = (Vec::new(), JoinSet::new());
         for index in 0..clients {
             let state = Mutex::new(State {
                 is_acquiring: true,
                 ..State::default()
             });
-            let client = Arc::new(Client { ttl, state });
+            let client = Arc::new(Client {
+                api,
+                ttl,
+                connection: watch::Sender::default(),
+                state,
+            });
             all.push(client.clone());
             // Half of a member's clients fail over in each direction.
             let mut urls = urls.to_vec();
@@ -212,19 +230,22 @@ impl Client {
 
     /// Acquires lock `number`, after granting `lease` unless an earlier attempt has.
     async fn acquire(&self, number: usize, lease: &mut Option<i64>) -> Result<()> {
-        let connection = self.state.lock().connection.clone();
+        let connection = self.connection.borrow().clone();
         let connection = connection.context("not connected")?;
-        let id = match *lease {
-            Some(id) => id,
-            None => {
-                let id = rpc::grant(&connection, self.ttl).await?;
-                let mut state = self.state.lock();
-                state.leases.push(id);
-                state.renewed.insert(id, Instant::now());
-                *lease.insert(id)
-            }
+        let id = match (*lease, self.api) {
+            (Some(id), _) => id,
+            (None, Api::Etcd) => self.grant(&connection).await?,
+            (None, Api::Sessions { .. }) => self.open_session(&connection, number).await?,
         };
-        let key = rpc::lock(&connection, &format!("{PREFIX}{number}"), id).await?;
+        *lease = Some(id);
+        let name = format!("{PREFIX}{number}");
+        let key = match self.api {
+            Api::Etcd => rpc::lock(&connection, &name, id).await?,
+            Api::Sessions { watch_every } if number.is_multiple_of(watch_every) => {
+                self.acquire_contended(&connection, &name, id).await?
+            }
+            Api::Sessions { .. } => session::acquire_free(&connection, &name, id).await?,
+        };
         // A copy, because the response pins the connection's read buffer.
         let key = Bytes::copy_from_slice(&key);
         self.state.lock().locks.push((key, id));
@@ -243,40 +264,12 @@ impl Client {
                 sleep(TICK / 10).await;
                 continue;
             };
-            self.state.lock().connection = Some(connection.clone());
-            let _ = self.renew_until_failure(&connection).await;
-            sleep(TICK).await;
-        }
-    }
-
-    async fn renew_until_failure(&self, connection: &Connection) -> Result<Infallible> {
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut due = self.unrenewed_for(Duration::ZERO);
-        let stream: Stream = loop {
-            ticks.tick().await;
-            if let Some(id) = due.pop() {
-                let first = pb::LeaseKeepAliveRequest { id };
-                break connection.stream(KEEP_ALIVE, &first).await?;
-            }
-            due = self.unrenewed_for(Duration::ZERO);
-        };
-        let mut unanswered = 1;
-        loop {
-            while unanswered < UNANSWERED_MAX
-                && let Some(id) = due.pop()
-            {
-                stream.send(&pb::LeaseKeepAliveRequest { id }).await?;
-                unanswered += 1;
-            }
-            tokio::select! {
-                biased;
-                response = stream.next::<pb::LeaseKeepAliveResponse>() => {
-                    self.state.lock().record(&response?);
-                    unanswered -= 1;
-                }
-                _ = ticks.tick(), if due.is_empty() => due = self.unrenewed_for(self.ttl / 3),
-            }
+            self.connection.send_replace(Some(connection.clone()));
+            let (_failure, pause) = match self.api {
+                Api::Etcd => (self.renew_on_stream(&connection).await, TICK),
+                Api::Sessions { .. } => (self.renew_sessions(&connection).await, TICK / 10),
+            };
+            sleep(pause).await;
         }
     }
 
@@ -288,17 +281,25 @@ impl Client {
 }
 
 impl State {
-    fn record(&mut self, response: &pb::LeaseKeepAliveResponse) {
-        let Some(renewed) = self.renewed.get_mut(&response.id) else {
+    /// Starts renewing a lease that was granted at `at`.
+    fn add_lease(&mut self, id: i64, at: Instant) {
+        self.leases.push(id);
+        self.renewed.insert(id, at);
+    }
+
+    /// Records the response to a renewal. `renewed_at` is the time from which the client counts the TTL, or `None` if the lease
+    /// has expired.
+    fn record(&mut self, id: i64, renewed_at: Option<Instant>) {
+        let Some(renewed) = self.renewed.get_mut(&id) else {
             return;
         };
-        let now = Instant::now();
-        self.longest_gap = self.longest_gap.max(now - *renewed);
-        if response.ttl > 0 {
-            *renewed = now;
-            self.renewals += 1;
-        } else {
-            self.renewed.remove(&response.id);
+        self.longest_gap = self.longest_gap.max(renewed.elapsed());
+        match renewed_at {
+            Some(at) => {
+                *renewed = at;
+                self.renewals += 1;
+            }
+            None => drop(self.renewed.remove(&id)),
         }
     }
 }
