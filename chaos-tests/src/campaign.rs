@@ -19,7 +19,7 @@ use crate::workload::members::NO_STRICT_RECONFIG;
 pub fn quick(seed: u64) -> Vec<Plan> {
     use Workload::{
         Append, Barrier, Election, Jobs, Lease, Lock, Maintenance, Members, Queue, Quota, Recipes,
-        Register, Roles, Watch as Watching,
+        Register, Roles, Sessions, Watch as Watching,
     };
     let runs = [
         Scenario {
@@ -113,7 +113,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
         Scenario {
             name: "history-is-compacted",
             members: 3,
-            workloads: &[Register, Watching, Maintenance],
+            workloads: &[Register, Watching, Maintenance, Sessions],
             faults: vec![
                 Fault::Compact { behind: 0 },
                 Fault::Isolate { target: Follower },
@@ -348,7 +348,7 @@ fn load(workload: Workload) -> Load {
         clients: match workload {
             Workload::Lock | Workload::Election => 6,
             Workload::Maintenance => 1,
-            Workload::Members => 2,
+            Workload::Members | Workload::Sessions => 2,
             _ => 4,
         },
         pause_ms: 20,
@@ -544,6 +544,10 @@ pub fn with_gates(mut plan: Plan) -> Plan {
                 gate("policies/claims", 3);
                 gate("policies/ticks", 2);
             }
+            Workload::Sessions => {
+                gate("sessions/holds", 10);
+                gate("sharing/holds", 10);
+            }
             Workload::Bulk => {
                 gate("store/large writes", 3);
                 gate("store/old values read", 1);
@@ -581,6 +585,12 @@ pub const QUICK_COVERAGE: &[&str] = &[
     "lease/expired",
     "lease/survived a leader change",
     "queue/claims that ended with a lease",
+    "sessions/client sides dropped",
+    "sessions/member sides dropped",
+    "sessions/proxy restarts",
+    "sessions/requests delayed past their release",
+    "sessions/responses swallowed",
+    "sessions/retries after a loss",
     "sharing/holds by calls",
     "watch/events after a resume",
     "watch/progress notifications",
@@ -594,6 +604,7 @@ pub const SOAK_COVERAGE: &[&str] = &[
     "faults/stall_flusher proved",
     "lease/expired across a leader change",
     "quotas/jobs removed from a full queue",
+    "sessions/holds that expired",
     "store/rewrites",
 ];
 
@@ -635,6 +646,7 @@ pub fn could_add_coverage(plan: &Plan, campaign: &Campaign) -> bool {
         Some("hashes") => plan.has(Workload::Maintenance),
         Some("lease") => plan.has(Workload::Lease),
         Some("queue") => plan.has(Workload::Queue),
+        Some("sessions") => plan.has(Workload::Sessions),
         Some("sharing") => plan.has(Workload::Recipes),
         Some("watch") => plan.has(Workload::Watch),
         _ => false,
@@ -694,7 +706,7 @@ mod tests {
             .iter()
             .flat_map(|plan| plan.workloads.iter().map(|load| load.workload))
             .collect();
-        assert_eq!(loads.len(), 16);
+        assert_eq!(loads.len(), 17);
         assert!(!loads.contains(&Workload::Overload));
     }
 

@@ -97,6 +97,7 @@ pub fn plan(seed: u64, spec: &PlanSpec) -> Plan {
     draw_members(&mut plan, spec.workloads.is_empty());
     if spec.workloads.is_empty() {
         draw_quotas(&mut plan);
+        draw_sessions(&mut plan);
     }
     if plan.has(Workload::Bulk) {
         // It would fill a loop-mounted disk.
@@ -128,6 +129,17 @@ pub fn draw_quotas(plan: &mut Plan) {
     if rng.random_range(0..6) == 0 {
         let clients = rng.random_range(2..6);
         plan.workloads.push(Load::new(Workload::Quota, clients, 20));
+    }
+}
+
+/// Adds the sessions workload to half of the runs with recipes, and to one in ten of the others.
+pub fn draw_sessions(plan: &mut Plan) {
+    let mut rng = seed::stream(plan.seed, "sessions");
+    let one_in = if plan.has(Workload::Recipes) { 2 } else { 10 };
+    if rng.random_range(0..one_in) == 0 {
+        let clients = rng.random_range(1..=3);
+        let load = Load::new(Workload::Sessions, clients, 60);
+        plan.workloads.push(load);
     }
 }
 

@@ -41,7 +41,7 @@ pub enum Mode {
 
 use Workload::{
     Election, Jobs, Lease, Lock, Maintenance, Members, Neighbour, Quota, Recipes, Register, Roles,
-    Watch,
+    Sessions, Watch,
 };
 
 const LEADER: Target = Target::Leader;
@@ -192,6 +192,11 @@ trials! {
     "call-repeated": Real, 3 members, [Recipes], caught by ["counting", "jobs"] in 4 runs;
     "guard-ignored": Real, 3 members, [Recipes], caught by ["guarding"] in 4 runs;
     "session-unrenewed": Simulation, 1 members, [Recipes], caught by ["sharing"] in 20 runs;
+    "renewal-skipped": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
+    "stream-releases": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
+    "watermark-ignored": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
+    "early-release-ignored": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs starting with 1;
+    "retry-acquires": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
     "group-free": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs starting with 1;
     "lost-unsaid": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs;
     "attempts-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
@@ -217,6 +222,7 @@ impl Trial {
         let end_ms = faults.iter().map(|p| p.at_ms + p.hold_ms + GAP_MS).max();
         let load = |workload: &Workload| match workload {
             Members => Load::new(Members, 2, 5),
+            Sessions => Load::new(Sessions, 3, 20),
             Quota => Load::new(Quota, 2, 20),
             _ => Load::new(*workload, 6, 5),
         };

@@ -163,6 +163,8 @@ pub enum Workload {
     Quota,
     /// Queue policies, pausing, cancellation and schedules, through `baton.v1`.
     Jobs,
+    /// Client-renewed sessions behind a faulty proxy, in competition with the other kinds of lock client.
+    Sessions,
 }
 
 /// A scheduled fault.

@@ -107,6 +107,9 @@ const OTHERS: &[(&str, Judge)] = &[
     (recipes::sharing::CHECKER, |history, _| {
         recipes::sharing::judge(history)
     }),
+    (recipes::sessions::CHECKER, |history, _| {
+        recipes::sessions::judge(history)
+    }),
     (recipes::counting::CHECKER, |history, _| {
         recipes::counting::judge(history)
     }),

@@ -5,6 +5,7 @@
 //! are base64.
 
 pub(crate) mod padding;
+mod session;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+pub use self::session::{ProxyFault, SessionEvent, SessionStep, hold_id, hold_value};
 pub use crate::units::{Member, Nanos};
 use crate::verdict::Judgement;
 
@@ -44,6 +46,8 @@ pub enum Record {
     Observed(Observed),
     /// An operation of a recipe.
     Deed(RecipeOp),
+    /// A step of a client-renewed session.
+    Session(SessionStep),
     /// The user of a client or watcher.
     Caller(Caller),
     /// A phase of a fault.
@@ -616,6 +620,8 @@ pub struct History {
     pub observed: Vec<Observed>,
     /// Recipe operations in order of completion.
     pub recipe_ops: Vec<RecipeOp>,
+    /// Steps of client-renewed sessions in chronological order.
+    pub sessions: Vec<SessionStep>,
     /// The user of each authenticated client and watcher.
     pub users: BTreeMap<CallerId, String>,
     /// Fault phases in chronological order.
@@ -640,6 +646,7 @@ impl History {
                 Record::Effect(effect) => history.effects.push(effect),
                 Record::Observed(observed) => history.observed.push(observed),
                 Record::Deed(recipe_op) => history.recipe_ops.push(recipe_op),
+                Record::Session(step) => history.sessions.push(step),
                 Record::Caller(Caller { who, user }) => {
                     history.users.insert(who, user);
                 }

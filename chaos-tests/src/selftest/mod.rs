@@ -4,7 +4,7 @@
 //! the top of the repository:
 //!
 //! ```sh
-//! for run in keys coordination roles members recipes; do
+//! for run in keys coordination roles members recipes sessions; do
 //!     plan=chaos-tests/src/selftest/$run
 //!     chaos sim --plan $plan.json && gzip -9nc out/sim-replay/history.jsonl > $plan.jsonl.gz
 //! done
@@ -34,6 +34,7 @@ mod reads;
 mod recipes;
 mod responses;
 mod roles;
+mod sessions;
 mod watch;
 
 use std::io::BufReader;
@@ -97,9 +98,12 @@ pub static MEMBERS: LazyLock<Baseline> = baseline!("members");
 /// Clients that use the recipes.
 pub static RECIPES: LazyLock<Baseline> = baseline!("recipes");
 
+/// Client-renewed sessions.
+pub static SESSIONS: LazyLock<Baseline> = baseline!("sessions");
+
 /// Returns all baselines.
-pub fn correct() -> [&'static Baseline; 5] {
-    [&KEYS, &COORDINATION, &ROLES, &MEMBERS, &RECIPES]
+pub fn correct() -> [&'static Baseline; 6] {
+    [&KEYS, &COORDINATION, &ROLES, &MEMBERS, &RECIPES, &SESSIONS]
 }
 
 /// Mutates a history at a random position. Returns `None` if no position is suitable.
@@ -140,6 +144,7 @@ pub fn mutations() -> Vec<Mutation> {
         members::MUTATIONS,
         recipes::MUTATIONS,
         roles::MUTATIONS,
+        sessions::MUTATIONS,
         watch::MUTATIONS,
         cluster::MUTATIONS,
     ];

@@ -10,10 +10,13 @@ mod points;
 mod queue;
 mod schedules;
 mod services;
+mod sessions;
 
 use batond::base::chaos::{Mutant, plant};
 use batond::node::sim::runtime;
 use parking_lot::Mutex;
+
+use crate::sim_cluster::{Cluster, MEMBERS};
 
 /// Serializes the tests, because the active mutant and the armed failpoints are global to the process.
 static SERIAL: Mutex<()> = Mutex::new(());
@@ -42,4 +45,15 @@ fn is_broken_by(mutant: Mutant, holds: impl Fn() -> bool) {
 /// Runs `future` on a clock that advances only while all tasks wait for timers.
 fn with_paused_clock<T>(future: impl Future<Output = T>) -> T {
     runtime(0).block_on(future)
+}
+
+/// Has every member publish its feature level, which authentication and sessions need.
+async fn publish_feature_levels(cluster: &Cluster) {
+    for id in 1..=MEMBERS {
+        let take = || cluster.members.lock().get_mut(&id)?.node.take();
+        let node = take().expect("the member is running");
+        node.serve_ready(&cluster.options(id, 1)).await;
+        let mut members = cluster.members.lock();
+        members.get_mut(&id).expect("a member").node = Some(node);
+    }
 }

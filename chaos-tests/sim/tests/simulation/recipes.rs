@@ -45,6 +45,18 @@ fn queue_policies_and_schedules_hold_while_leaders_die_and_are_cut_off() {
 }
 
 #[test]
+fn sessions_keep_their_guarantees_while_leaders_die_and_are_cut_off() {
+    let target = Target::Leader;
+    let faults = vec![
+        (1000, Fault::Isolate { target }),
+        (500, Fault::Kill { target }),
+    ];
+    let verdict = run(1, Workload::Sessions, 4000, faults).verdict;
+    assert_eq!(verdict.outcome, Outcome::Valid, "{verdict:#?}");
+    assert!(verdict.counted("sessions/holds") > 10, "{verdict:#?}");
+}
+
+#[test]
 fn every_way_in_which_recipes_are_misused_is_noticed() {
     let mut missing = vec![
         "permits that were out",

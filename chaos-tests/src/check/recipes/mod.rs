@@ -6,6 +6,7 @@ pub mod guarding;
 pub mod jobs;
 pub mod pace;
 pub mod policies;
+pub mod sessions;
 pub mod sharing;
 
 use std::collections::BTreeMap;

@@ -15,6 +15,7 @@ mod pace;
 mod presence;
 mod process;
 mod rpc;
+pub mod sessions;
 mod sharing;
 
 pub use counting::ARRIVALS;
@@ -75,7 +76,7 @@ pub async fn run_managed(context: Context, clients: u32) {
     // Request IDs contain the number, so it must differ from those of `run`.
     let actor = |number| Actor {
         by_call: true,
-        is_managed: true,
+        role: Role::Managed,
         ..Actor::new(&context, 1000 + number)
     };
     let mut operator = actor(clients);
@@ -99,8 +100,18 @@ struct Actor {
     guarded: Arc<OnceLock<()>>,
     /// Whether this step uses the server-side recipes.
     by_call: bool,
-    /// Whether the actor belongs to [`run_managed`].
-    is_managed: bool,
+    role: Role,
+}
+
+/// The steps that [`Actor::run`] takes.
+#[derive(Clone, Copy)]
+enum Role {
+    /// All recipes.
+    All,
+    /// The steps of [`run_managed`].
+    Managed,
+    /// Locks, semaphores and elections, in competition with [`sessions`].
+    Rival,
 }
 
 /// A process and its session.
@@ -122,7 +133,7 @@ impl Actor {
             steps: 0,
             client: 0,
             by_call: false,
-            is_managed: false,
+            role: Role::All,
         }
     }
 
@@ -137,9 +148,10 @@ impl Actor {
                 if self.context.stopped() || is_over {
                     break;
                 }
-                match self.is_managed {
-                    true => self.managed_step(&life).await,
-                    false => self.step(&life).await,
+                match self.role {
+                    Role::All => self.step(&life).await,
+                    Role::Managed => self.managed_step(&life).await,
+                    Role::Rival => self.rival_step(&life).await,
                 }
                 self.context.rest(&mut self.rng).await;
             }

@@ -15,7 +15,7 @@ pub const ELECTION: &str = "recipes/lead";
 /// Initial limit of the semaphore.
 pub const PERMITS: u32 = 3;
 
-const LOCKS: [&str; 3] = ["recipes/lock/a", "recipes/lock/b", "recipes/lock/c"];
+pub(super) const LOCKS: [&str; 3] = ["recipes/lock/a", "recipes/lock/b", "recipes/lock/c"];
 
 impl Actor {
     /// Acts as the holder of `names` for a while, and records the hold.
