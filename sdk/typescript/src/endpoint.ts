@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
 import { createSecureContext, type SecureContext } from "node:tls";
+import { urlToHttpOptions } from "node:url";
 
 import { after, onAbort, type Cleanup, type Signals } from "./async.js";
 import { now } from "./clock.js";
@@ -78,16 +79,20 @@ export class Endpoint {
   }
 
   send(request: Request): Exchange {
+    // Given a URL as well as options, `https.request` of Node.js 20.5 ignores `path`.
+    const { hostname, port } = urlToHttpOptions(this.url);
     const options = {
+      hostname,
+      port,
       method: "POST",
       path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
       agent: request.isRenewal ? this.#renewalAgent : this.#agent,
       headers: { ...request.headers, "Content-Type": "application/json" },
     };
-    if (!this.#tls) return new Exchange(http.request(this.url, options), request, "connect");
+    if (!this.#tls) return new Exchange(http.request(options), request, "connect");
     this.#context ??= loadContext(this.#tls);
     const secure = { ...options, secureContext: this.#context, rejectUnauthorized: !this.#tls.skipVerify };
-    return new Exchange(https.request(this.url, secure), request, "secureConnect");
+    return new Exchange(https.request(secure), request, "secureConnect");
   }
 
   /** Drops the idle connections after a failure, and rereads the TLS files in case they were rotated. */

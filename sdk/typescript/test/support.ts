@@ -127,7 +127,12 @@ export async function mock(t: TestContext, handle: (call: Call) => void): Promis
   await once(listener.listen(0, "127.0.0.1"), "listening");
   listener.unref();
   // Registered late, so that the test's clients close first.
-  t.after(() => t.after(() => listener.close().closeAllConnections()));
+  t.after(() =>
+    t.after(() => {
+      listener.close();
+      listener.closeAllConnections();
+    }),
+  );
   const { port } = listener.address() as { port: number };
   return { endpoint: `127.0.0.1:${port}`, calls, connections: promisify(listener.getConnections.bind(listener)) };
 }
@@ -147,7 +152,7 @@ export async function refusingEndpoint(): Promise<string> {
   const listener = http.createServer().listen(0, "127.0.0.1");
   await once(listener, "listening");
   const { port } = listener.address() as { port: number };
-  await once(listener.close(), "close");
+  await new Promise((resolve) => listener.close(resolve));
   return `127.0.0.1:${port}`;
 }
 
