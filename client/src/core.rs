@@ -16,6 +16,9 @@ use crate::{Error, Options, Refusal};
 /// Maximum number of token refreshes for one request before the auth error is returned.
 const MAX_REAUTHENTICATIONS: u32 = 3;
 
+/// How long a request waits for a new connection before it tries the next endpoint.
+const FAILOVER_DELAY: Duration = Duration::from_millis(1500);
+
 /// Sends one request through a client: `call!(client, policy, Service.method(request))`.
 macro_rules! call {
     ($client:expr, $policy:expr, $service:ident.$method:ident($request:expr)) => {{
@@ -172,7 +175,7 @@ impl Core {
         let mut login_timeout = self.options.attempt_timeout;
         loop {
             let endpoint = self.endpoints.chosen().await;
-            let connection = match endpoint.connection().await {
+            let connection = match self.connection(&endpoint).await {
                 Ok(connection) => connection,
                 Err(why) => {
                     endpoint.failed(why);
@@ -199,6 +202,21 @@ impl Core {
                 }
             }
         }
+    }
+
+    /// Waits for a connection, but only briefly if another endpoint might do better. The attempt continues in the background, so a
+    /// slow endpoint is ready when its turn comes again.
+    async fn connection(&self, endpoint: &Endpoint) -> Result<Connection, String> {
+        if self.endpoints.count() == 1 || endpoint.is_failing() {
+            return endpoint.connection().await;
+        }
+        let connected = tokio::time::timeout(FAILOVER_DELAY, endpoint.connection()).await;
+        connected.unwrap_or_else(|_| {
+            let address = &endpoint.address;
+            Err(format!(
+                "{address}: connection timed out after {FAILOVER_DELAY:?}"
+            ))
+        })
     }
 
     async fn token_for(

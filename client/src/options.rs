@@ -24,7 +24,8 @@ impl std::fmt::Debug for Credentials {
 /// Connection settings and timeouts. Every field has a default.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Timeout for connecting to one endpoint, up to the server's first HTTP/2 frame. Default: 2 s.
+    /// Timeout for connecting to one endpoint, up to the server's first HTTP/2 frame. Default: 2 s. If there are other endpoints, a
+    /// request tries the next one after 1.5 s, while the connection attempt continues.
     pub connect_timeout: Duration,
     /// Timeout for a request, including all retries. Default: 7 s, which is longer than a server needs to elect a leader or to
     /// report that it has none.

@@ -16,6 +16,7 @@ on_both!(
     a_put_fails_over_when_it_is_shed,
     a_put_is_not_retried_after_another_stream_reset,
     a_read_fails_over_when_its_attempt_times_out,
+    a_put_fails_over_from_a_silent_endpoint_before_the_connect_timeout,
     long_running_requests_fail_when_the_only_member_is_unresponsive,
 );
 
@@ -82,6 +83,20 @@ async fn a_read_fails_over_when_its_attempt_times_out(program: Program) {
         }
         assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
     }
+}
+
+async fn a_put_fails_over_from_a_silent_endpoint_before_the_connect_timeout(program: Program) {
+    let (cluster, _) = single(&program).await;
+    let proxy = Proxy::of(&cluster.urls()[0]).await;
+    proxy.set(Mode::Mute);
+    let options = Options {
+        connect_timeout: Duration::from_secs(3600),
+        ..crate::options()
+    };
+    let client = Client::with_options([proxy.endpoint()], options).expect("client");
+    add_fallback(&client, &cluster.urls()[0]);
+    client.put(("k", "v")).await.expect("put");
+    assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
 }
 
 async fn long_running_requests_fail_when_the_only_member_is_unresponsive(program: Program) {
