@@ -113,6 +113,15 @@ pub enum Error {
         /// Maximum number of keys.
         limit: usize,
     },
+    /// The body of [`Mutex::run`](crate::Mutex::run) requested its own lock without a timeout. No request was sent.
+    #[error(
+        "waiting for {name:?} would deadlock, because the enclosing block holds it: locks are not reentrant, so pass the \
+         block's grant to the inner code"
+    )]
+    Deadlock {
+        /// Name of the lock.
+        name: String,
+    },
     /// A request failed.
     #[error(transparent)]
     Client(#[from] baton_client::Error),

@@ -8,10 +8,10 @@ use baton_recipes_core::wait_queue::lock;
 use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
 
-use crate::hold::{Hold, Kind};
+use crate::hold::{Hold, Kind, nesting};
 use crate::labels::Labels;
 use crate::response::{reads, revision};
-use crate::{Acquire, Error, Grant, Name, Session, SessionId, Token};
+use crate::{Acquire, Error, Grant, LossReason, Name, Session, SessionId, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
@@ -47,8 +47,8 @@ impl Mutex {
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`];
-    /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request. No key is left behind in any of
-    /// these cases.
+    /// [`Error::Deadlock`] inside [`run`](Self::run) of the same lock and session; [`Error::Invalid`] for an invalid name;
+    /// [`Error::Client`] if the server rejects the request. No key is left behind in any of these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
         Acquire::new(&self.session, &self.name, Kind::Mutex)
     }
@@ -71,8 +71,8 @@ impl Mutex {
     /// You can drop the future at any time: that drops `body`, and releases the lock in the background.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lock was lost before `body` had finished, and the same as [`lock`](Self::lock). A release
-    /// that could not be confirmed is not an error, because `body` has finished.
+    /// [`Error::Lost`] if the lock was lost before `body` had finished or the release finds it gone, and the same as
+    /// [`lock`](Self::lock). A release that could not be confirmed is not an error, because `body` has finished.
     pub async fn run<F, T>(&self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
     where
         F: Future<Output = T>,
@@ -82,10 +82,18 @@ impl Mutex {
         let result = tokio::select! {
             biased;
             reason = &mut lost => return Err(Error::Lost(reason)),
-            result = body(guard.grant().clone()) => result,
+            result = nesting::inside(self.session.id(), &self.name, body(guard.grant().clone())) => result,
         };
-        if let Err(error) = guard.release().await {
-            tracing::debug!(name = %self.name, "the lock was released with its session: {error}");
+        // A body that blocks its thread can finish after the deadline, before the session's task has noticed.
+        guard.check_held()?;
+        match guard.release().await {
+            Ok(_) => {}
+            Err(error @ Error::Lost(LossReason::Removed | LossReason::Revoked)) => {
+                return Err(error);
+            }
+            Err(error) => {
+                tracing::debug!(name = %self.name, "the lock was released with its session: {error}")
+            }
         }
         Ok(result)
     }

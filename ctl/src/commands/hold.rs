@@ -10,7 +10,9 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use baton_client::Refusal;
-use baton_recipes::{Error, Grant, Leadership, MultiGuard, MutexGuard, Permit, ReadGuard, Session};
+use baton_recipes::{
+    Error, Grant, Leadership, LossReason, MultiGuard, MutexGuard, Permit, ReadGuard, Session,
+};
 
 use self::nesting::Wanted;
 use super::session::{self, Options};
@@ -195,7 +197,9 @@ impl<'a> Holding<'a> {
             ),
         };
         let limit = self.context.flags.command_timeout;
-        if let Ok(Ok(_)) = tokio::time::timeout(limit, held.release()).await {
+        let released = tokio::time::timeout(limit, held.release()).await;
+        // A hold that another client has just removed needs no manual release either.
+        if let Ok(Ok(_) | Err(Error::Lost(LossReason::Removed | LossReason::Revoked))) = released {
             self.reporter
                 .report(format_args!("{} {:?}", self.words.released, self.name));
             self.close().await;

@@ -106,13 +106,7 @@ pub async fn close(context: &Context, session: Session) {
 
 /// Returns the default session label, such as `alice@web1 pid 4711: ./report.sh`.
 fn label(command: &[OsString]) -> String {
-    let user = ["USER", "LOGNAME"]
-        .iter()
-        .find_map(|name| std::env::var(name).ok())
-        .unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
-    let system = rustix::system::uname();
-    let host = system.nodename().to_string_lossy();
-    let mut label = format!("{user}@{host} pid {}", std::process::id());
+    let mut label = Session::process_label();
     if !command.is_empty() {
         let words: Vec<_> = command
             .iter()

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::attempt::{Attempt, OnEnqueued, Position};
 use super::kind::Kind;
+use super::nesting;
 use super::owner::Hold;
 use super::reservation::Reservation;
 use super::waiter::Entry;
@@ -91,6 +92,9 @@ impl<G> Acquire<G> {
         self.kind.check(&self.names)?;
         self.session.shared().check_alive()?;
         let timeout = self.timeout;
+        if timeout.is_none() {
+            nesting::check(self.session.id(), &self.names)?;
+        }
         let hold = self.wait_for_hold();
         match timeout {
             None => hold.await,

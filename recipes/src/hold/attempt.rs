@@ -182,7 +182,8 @@ async fn serve_hold(
                     return;
                 }
                 Some(Command::Release(released)) => {
-                    let left = leave(&mut waiter).await;
+                    lost.send_replace(Some(LossReason::Released));
+                    let left = waiter.release(progress.token).await;
                     // Before the reply, so that the caller can reacquire at once.
                     drop(turns);
                     let _ = released.send(left);

@@ -144,7 +144,7 @@ impl Grant {
         }
     }
 
-    fn check_held(&self) -> Result<(), Error> {
+    pub(crate) fn check_held(&self) -> Result<(), Error> {
         if let Some(reason) = *self.inner.lost.borrow() {
             return Err(Error::Lost(reason));
         }

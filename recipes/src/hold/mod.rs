@@ -18,6 +18,7 @@ mod attempt;
 mod foreign_keys;
 mod grant;
 mod kind;
+pub(crate) mod nesting;
 mod owner;
 mod reservation;
 mod step;

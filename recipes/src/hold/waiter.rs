@@ -37,6 +37,14 @@ const WATCH_DELAY: Duration = Duration::from_millis(5);
 /// Maximum time spent finding out why a holder's key is gone before the holder is notified.
 const LOSS_REASON_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// The result of deleting a waiter's keys.
+struct Removal {
+    /// A revision at which the keys were gone.
+    revision: i64,
+    /// Whether it is certain that something else had deleted one of them before.
+    was_gone: bool,
+}
+
 /// The condition for joining the queues.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Entry {
@@ -536,7 +544,11 @@ impl Waiter {
             reason = &mut lost => return reason,
             () = ends => {}
         }
-        // The holder must stop now, so the exact reason is worth only a short wait.
+        self.removal_reason().await
+    }
+
+    /// Returns why a holder's key is gone. The holder must stop now, so the exact reason is worth only a short wait.
+    async fn removal_reason(&self) -> LossReason {
         match tokio::time::timeout(LOSS_REASON_TIMEOUT, self.removal_error()).await {
             Ok(Error::Lost(reason)) => reason,
             _ => LossReason::Removed,
@@ -583,6 +595,19 @@ impl Waiter {
         }
     }
 
+    /// Like [`leave`](Self::leave) for a holder, whose watch may not have reported a loss yet.
+    ///
+    /// # Errors
+    /// Also [`Error::Lost`] if a key was already gone.
+    pub(super) async fn release(&mut self, token: Token) -> Result<i64, Error> {
+        self.own.clear();
+        let removal = self.remove(token).await?;
+        match removal.was_gone {
+            true => Err(Error::Lost(self.removal_reason().await)),
+            false => Ok(removal.revision),
+        }
+    }
+
     /// Deletes the waiter's keys and cancels any create in flight. Returns a revision at which the keys were gone.
     ///
     /// # Errors
@@ -591,7 +616,7 @@ impl Waiter {
         self.own.clear();
         let started = BootInstant::now();
         let result = match token {
-            Some(token) => self.remove(token).await,
+            Some(token) => self.remove(token).await.map(|removal| removal.revision),
             None if self.has_unknown_create => self.remove_attempt().await,
             None => return Ok(0),
         };
@@ -605,7 +630,7 @@ impl Waiter {
         result
     }
 
-    async fn remove(&mut self, token: Token) -> Result<i64, Error> {
+    async fn remove(&mut self, token: Token) -> Result<Removal, Error> {
         let has_unknown_create = self.has_unknown_create;
         let shared = self.shared.clone();
         let mut txn = self.remove_txn(token);
@@ -616,14 +641,27 @@ impl Waiter {
                 .then(self.shared.bump_marker())
                 .or_else(self.shared.bump_marker());
         }
-        let request = || self.shared.client.txn(txn.clone());
+        let mut attempts = 0;
+        let request = || {
+            attempts += 1;
+            self.shared.client.txn(txn.clone())
+        };
         let response = self.shared.until_settled(request).await?;
         let at = revision(response.header.as_ref());
         if has_unknown_create {
             self.shared.marker_seen(at);
             self.has_unknown_create = false;
         }
-        Ok(at)
+        let is_refused = |op: &pb::ResponseOp| matches!(&op.response, Some(pb::response_op::Response::ResponseTxn(txn)) if !txn.succeeded);
+        let was_missing = match self.positions.len() {
+            1 => !response.succeeded,
+            _ => response.responses.iter().any(is_refused),
+        };
+        Ok(Removal {
+            revision: at,
+            // After a retry, an earlier attempt may have deleted the keys.
+            was_gone: was_missing && attempts == 1,
+        })
     }
 
     /// Deletes each key that still has this create revision.

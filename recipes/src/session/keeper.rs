@@ -7,6 +7,7 @@ use baton_client::{BootInstant, Client, Renewal};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use super::id::SessionId;
 use super::shared::Shared;
@@ -49,8 +50,19 @@ impl Keeper {
         let reason = self.renew_until_over(&mut commands, &mut waiting).await;
         // It may have been detached a moment before.
         let result = match self.shared.lose(reason) {
-            // After a missed deadline the lease may still exist. Revoking it spares the waiters its expiry.
-            LossReason::Closed | LossReason::DeadlinePassed => self.revoke().await,
+            LossReason::Closed => self.revoke().await,
+            // The lease may still exist. Revoking it spares the waiters its expiry, but would take the safety margin from work
+            // that is still stopping. So wait until the application has closed the session or dropped its handles and guards.
+            LossReason::DeadlinePassed => {
+                match timeout(self.expired_at().remaining(), commands.recv()).await {
+                    Ok(Some(Command::Close(reply))) => {
+                        waiting.push(reply);
+                        self.revoke().await
+                    }
+                    Ok(None) => self.revoke().await,
+                    Ok(Some(Command::Detach)) | Err(_) => Ok(()),
+                }
+            }
             _ => Ok(()),
         };
         commands.close();
@@ -172,9 +184,13 @@ impl Keeper {
         }
     }
 
+    /// Returns when the lease will have expired, even if a renewal without a response has extended it.
+    fn expired_at(&self) -> BootInstant {
+        self.until.plus(self.shared.margin).plus(self.ttl)
+    }
+
     async fn revoke(&self) -> Result<(), Error> {
-        let expired_at = self.until.plus(self.shared.margin).plus(self.ttl);
-        Ok(revoke(&self.shared.client, self.shared.id.0, expired_at).await?)
+        Ok(revoke(&self.shared.client, self.shared.id.0, self.expired_at()).await?)
     }
 }
 

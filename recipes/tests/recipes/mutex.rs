@@ -512,6 +512,36 @@ on_both! {
         assert!(session.is_alive());
     }
 
+    async fn run_reports_a_forced_release_that_no_watch_has_delivered(server: Server) {
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
+        let (_gate, closed) = watch::channel(false);
+        proxy.always(Action::After(closed), |path, _| path.ends_with("/Watch"));
+        let mutex = session.mutex("m");
+        let error = mutex.run(async |grant| mutex.force_release(grant.token()).await.unwrap()).await.unwrap_err();
+        assert!(matches!(error, Error::Lost(LossReason::Removed)), "{error}");
+    }
+
+    async fn run_reports_a_loss_during_the_last_poll_of_its_body(server: Server) {
+        let session = server.session().await;
+        let error = session.mutex("m").run(async |grant| grant.session().clone().detach()).await.unwrap_err();
+        assert!(matches!(error, Error::Lost(LossReason::Detached)), "{error}");
+    }
+
+    async fn waiting_for_the_lock_of_an_enclosing_run_is_an_error(server: Server) {
+        let session = server.session().await;
+        let (outer, inner) = (session.mutex("outer"), session.mutex("inner"));
+        let nested = outer.run(async |_| inner.run(async |_| outer.lock().await).await).await;
+        let error = nested.unwrap().unwrap().unwrap_err();
+        assert!(matches!(&error, Error::Deadlock { name } if name == "outer"), "{error}");
+    }
+
+    async fn concurrent_runs_in_one_task_take_turns(server: Server) {
+        let mutex = server.session().await.mutex("m");
+        let run = || mutex.run(async |grant| grant.put("data", "1").await.unwrap());
+        let (first, second) = tokio::join!(run(), run());
+        assert_ne!(first.unwrap(), second.unwrap());
+    }
+
     async fn a_release_fails_if_the_lease_was_revoked(server: Server) {
         let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
         let (_gate, closed) = watch::channel(false);

@@ -134,6 +134,35 @@ on_both! {
         state.wait_for(|state| matches!(state, SessionState::Safe { .. })).await.unwrap();
     }
 
+    async fn a_missed_deadline_revokes_the_lease_only_after_the_guards_are_dropped(server: Server) {
+        const LEASE: Duration = Duration::from_secs(8);
+        let (proxy, client) = server.proxy().await;
+        let (_gate, closed) = watch::channel(false);
+        let (revoke, mut is_revoked) = watch::channel(false);
+        proxy.rule(move |path, _| {
+            if path.ends_with("/LeaseRevoke") {
+                revoke.send_replace(true);
+            }
+            if path.ends_with("/LeaseKeepAlive") { Action::After(closed.clone()) } else { Action::Pass }
+        });
+        let session = Session::builder(&client).ttl(LEASE).margin(LEASE / 2).open().await.unwrap();
+        let guard = session.mutex("m").lock().await.unwrap();
+        drop(session);
+        assert_eq!(guard.lost().await, LossReason::DeadlinePassed);
+        // The lease expires half a TTL after the deadline.
+        server.wait_for_count("m/", 0).await;
+        assert!(!*is_revoked.borrow());
+        drop(guard);
+        is_revoked.wait_for(|is_revoked| *is_revoked).await.unwrap();
+    }
+
+    async fn the_process_label_has_the_pid(server: Server) {
+        let session = Session::builder(&server.client).label(Session::process_label()).open().await.unwrap();
+        let _guard = session.mutex("m").lock().await.unwrap();
+        let label = session.mutex("m").inspect().await.unwrap().holder.unwrap().label;
+        assert!(label.contains('@') && label.ends_with(&format!(" pid {}", std::process::id())), "{label}");
+    }
+
     async fn an_unknown_session_cannot_be_resumed(server: Server) {
         let id = SessionId::from_lease(0x1234);
         let error = Session::builder(&server.client).resume(id).await.unwrap_err();
