@@ -16,9 +16,8 @@ from .rival import Rival, resource
 from .system import Process
 from .waiting import PATIENCE, Failure, expect, now, until
 
-#: The session TTL, in seconds, of cases that wait for an expiry.
-TTL = 10
-#: The TTL of all other cases. A hold that was left behind outlasts the runner's patience, so an expiry cannot hide it.
+#: The session TTL of cases that do not wait for an expiry. A hold that was left behind outlasts the runner's patience, so an
+#: expiry cannot hide it.
 LONG_TTL = 3 * int(PATIENCE)
 
 
@@ -94,6 +93,8 @@ class Trial:
         self.directory = directory
         self.cluster = group.cluster
         self.api = group.cluster.api
+        #: The session TTL, in seconds, of cases that wait for an expiry. A loaded machine needs more time to renew.
+        self.ttl = 10 if group.timed else 20
         self.spans: list[Span] = []
         self.notes: list[str] = []
         self.timeline: list[str] = []

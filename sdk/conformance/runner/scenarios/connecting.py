@@ -7,7 +7,7 @@ from ..case import case
 from ..cluster import MEMBERS, ClusterOptions
 from ..proxy import Proxy
 from ..system import HOST
-from ..trial import TTL, Trial
+from ..trial import Trial
 from ..waiting import Failure, expect, until
 
 TOKEN_TTL = 5
@@ -56,11 +56,11 @@ async def all_endpoints_down(t: Trial) -> None:
         expect(f"{HOST}:{port}" in result.message, f"the error does not name {HOST}:{port}: {result.message}")
 
 
-@case(16, seconds=TOKEN_TTL + TTL, cluster=ClusterOptions(token_ttl=TOKEN_TTL))
+@case(16, seconds=15, cluster=ClusterOptions(token_ttl=TOKEN_TTL))
 async def token_expires(t: Trial) -> None:
     """A job during which the login token expires is acknowledged."""
     queue = t.name("queue")
-    driver = await t.driver(ttl=TTL)
+    driver = await t.driver(ttl=t.ttl)
     await driver.push(queue, "job")
     worker = driver.send("work", queue=queue, concurrency=1, grace_ms=1000)
     job = await worker.started()
@@ -78,7 +78,7 @@ async def token_expires(t: Trial) -> None:
         return False
 
     await until("a login token to expire", has_expired)
-    await asyncio.sleep(TTL)
+    await asyncio.sleep(t.ttl)
     await job.expect_safe("one TTL after the token had expired")
     job.finish()
     await t.jobs_become(queue)

@@ -10,7 +10,7 @@ from ..waiting import expect
 from .loss import VIGIL
 
 
-@case(19, quick=True, seconds=VIGIL)
+@case(19, quick=True, seconds=2)
 async def leadership(t: Trial) -> None:
     """A deposed leader campaigns again only after its work has ended, and closing the client hands over within 1 s."""
     name = t.name("election")

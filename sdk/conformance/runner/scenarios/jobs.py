@@ -5,7 +5,7 @@ import signal
 
 from ..case import case
 from ..driver import Command, Driver, Work
-from ..trial import TTL, Trial
+from ..trial import Trial
 from ..waiting import expect
 from .loss import VIGIL
 
@@ -47,27 +47,27 @@ async def handler_fails(t: Trial) -> None:
     expect("boom" in dead.get("last_error", ""), f"the dead job does not have the handler's error: {dead}")
 
 
-@case(21, seconds=3 * TTL)
+@case(21, seconds=30)
 async def long_job(t: Trial) -> None:
     """A job that lasts three TTLs runs once."""
     queue = t.name("queue")
-    driver = await t.driver(ttl=TTL)
+    driver = await t.driver(ttl=t.ttl)
     await driver.push(queue, "long")
     # The idle slot would receive a second delivery.
     worker = _worker(driver, queue, concurrency=2)
     job = await _delivery(worker, 1, "long", 1)
-    await asyncio.sleep(3 * TTL)
+    await asyncio.sleep(3 * t.ttl)
     await job.expect_safe("after three TTLs")
     job.finish()
     await t.jobs_become(queue)
     expect(len(worker.works) == 1, f"the job ran {len(worker.works)} times")
 
 
-@case(21, quick=True, seconds=2 * TTL)
+@case(21, quick=True, seconds=20)
 async def worker_dies(t: Trial) -> None:
     """The job of a suspended or killed worker returns as the next attempt, and a late acknowledgement is reported as Lost."""
     queue = t.name("queue")
-    suspended, killed = await asyncio.gather(t.driver(ttl=TTL), t.driver(ttl=TTL))
+    suspended, killed = await asyncio.gather(t.driver(ttl=t.ttl), t.driver(ttl=t.ttl))
     await suspended.push(queue, "job")
     worker = _worker(suspended, queue)
     late = await _delivery(worker, 1, "job", 1)
@@ -87,7 +87,7 @@ async def worker_dies(t: Trial) -> None:
     await t.jobs_become(queue)
 
 
-@case(22, quick=True, seconds=GRACE + VIGIL)
+@case(22, quick=True, seconds=5)
 async def graceful_stop(t: Trial) -> None:
     """A stopping worker claims nothing new, lets handlers finish in the grace period, and returns the rest without an attempt."""
     queue = t.name("queue")

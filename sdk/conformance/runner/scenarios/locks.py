@@ -104,7 +104,7 @@ async def threads_and_nesting(t: Trial) -> None:
     await (await second.started()).leave()
 
 
-@case(3, quick=True)
+@case(3, quick=True, seconds=5)
 async def giving_up(t: Trial) -> None:
     """A try and a timeout fail with Busy. They and a cancellation leave nothing in the wait queue."""
     name = t.name("lock")
@@ -113,9 +113,9 @@ async def giving_up(t: Trial) -> None:
     await driver.send("lock", name=name, **{"try": True}).ends_with("Busy")
     await t.queued(name, 1)
 
-    waiter = driver.send("lock", name=name, timeout_ms=1000)
+    waiter = driver.send("lock", name=name, timeout_ms=5000)
     waited = (await waiter.ends_with("Busy")).received - waiter.sent
-    expect(waited > 0.95, f"a timeout of 1 s ended the wait after {waited:.3f} s")
+    expect(waited > 4.95, f"a timeout of 5 s ended the wait after {waited:.3f} s")
     await t.queued(name, 1)
 
     waiter = driver.send("lock", name=name, cancellable=True)

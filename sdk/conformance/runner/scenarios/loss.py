@@ -10,7 +10,7 @@ from ..cluster import DATA_PREFIX, MEMBERS, ClusterOptions
 from ..driver import Work
 from ..history import short_notice
 from ..rival import Rival
-from ..trial import TTL, Trial
+from ..trial import Trial
 from ..waiting import PATIENCE, expect, now
 
 #: Seconds that a loss signal may take to get from the SDK's timer to the runner.
@@ -29,73 +29,73 @@ async def outlive(t: Trial, work: Work, rival: Rival, *, notice: float) -> None:
     expect(not problem, str(problem))
 
 
-@case(6, quick=True, seconds=TTL)
+@case(6, quick=True, seconds=10)
 async def proxy_drops_member_side(t: Trial) -> None:
     """If a proxy closes only its connections to the member, nobody gets the lock before the holder's deadline."""
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     await work.expect_safe("before the fault")
     t.log("dropping the member's side")
     proxy.drop_member_side()
-    await outlive(t, work, rival, notice=TTL / 10)
+    await outlive(t, work, rival, notice=t.ttl / 10)
     await work.signalled()
 
 
-@case(7, seconds=TTL)
+@case(7, seconds=10)
 async def holder_vanishes(t: Trial) -> None:
     """If the holder is cut off behind a proxy that keeps its connections open, the next waiter has the lock within TTL + 2 s."""
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     t.log("cutting the holder off")
     proxy.cut_off()
     cut = now()
-    t.within(TTL + 2, (await rival.granted()).started - cut, "the takeover")
+    t.within(t.ttl + 2, (await rival.granted()).started - cut, "the takeover")
     await work.expect_lost("after the takeover")
 
 
-@case(7, seconds=TTL)
+@case(7, seconds=10)
 async def holder_suspended(t: Trial) -> None:
     """If the holder is suspended, the next waiter has the lock within TTL + 2 s."""
-    driver = await t.driver(ttl=TTL)
+    driver = await t.driver(ttl=t.ttl)
     await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     t.log("suspending the holder")
     driver.process.signal(signal.SIGSTOP)
     suspended = now()
-    t.within(TTL + 2, (await rival.granted()).started - suspended, "the takeover")
+    t.within(t.ttl + 2, (await rival.granted()).started - suspended, "the takeover")
 
 
-@case(8, seconds=TTL)
+@case(8, seconds=10)
 async def cut_off_check(t: Trial) -> None:
     """When the holder is cut off, check() fails a tenth of the TTL before anybody else has the lock."""
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     await work.expect_safe("before the fault")
     t.log("cutting the holder off")
     proxy.cut_off()
-    await outlive(t, work, rival, notice=TTL / 10)
+    await outlive(t, work, rival, notice=t.ttl / 10)
 
 
-@case(8, seconds=TTL)
+@case(8, seconds=10)
 async def cut_off_signal(t: Trial) -> None:
     """When the holder is cut off, the loss signal fires by itself, a tenth of the TTL before anybody else has the lock."""
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     t.log("cutting the holder off")
     proxy.cut_off()
     told = await work.signalled()
-    due = (await rival.granted()).started - TTL / 10
+    due = (await rival.granted()).started - t.ttl / 10
     t.within(SIGNAL_DELIVERY, told.received - due, "the signal, counted from a tenth of the TTL before the takeover,")
 
 
-@case(8, seconds=2 * TTL, cluster=ClusterOptions())
+@case(8, seconds=20, cluster=ClusterOptions())
 async def no_quorum(t: Trial) -> None:
     """When the leader loses quorum, the holder is told during the outage, a tenth of the TTL before anybody else has the lock."""
-    driver = await t.driver(ttl=TTL)
+    driver = await t.driver(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     await work.expect_safe("before the fault")
@@ -105,18 +105,18 @@ async def no_quorum(t: Trial) -> None:
 
     await t.together("freeze the followers", freeze_followers)
     frozen = now()
-    t.within(TTL + 2, (await work.signalled()).received - frozen, "the loss signal")
+    t.within(t.ttl + 2, (await work.signalled()).received - frozen, "the loss signal")
     await work.expect_lost("after the loss signal")
     await t.together("resume the followers", partial(t.cluster.resume, *MEMBERS))
-    await outlive(t, work, rival, notice=TTL / 10)
+    await outlive(t, work, rival, notice=t.ttl / 10)
     await work.leave("Lost")
 
 
-@case(9, quick=True, seconds=TTL + VIGIL)
+@case(9, quick=True, seconds=12)
 async def no_release_under_work(t: Trial) -> None:
     """After signalling a loss, the SDK does not release the lock until the work has returned."""
     name = t.name("lock")
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     work = await driver.hold(name)
     session = (await t.places(name))[0]["session"]
     rival = await t.rival(name)
@@ -141,10 +141,10 @@ async def no_release_under_work(t: Trial) -> None:
     await rival.granted()
 
 
-@case(11, quick=True, seconds=TTL)
+@case(11, quick=True, seconds=10)
 async def check_after_pause(t: Trial) -> None:
     """After a pause beyond the deadline, the first check() fails."""
-    driver = await t.driver(ttl=TTL)
+    driver = await t.driver(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     t.log("suspending the holder")
@@ -158,14 +158,14 @@ async def check_after_pause(t: Trial) -> None:
     await work.leave("Lost")
 
 
-@case(11, seconds=TTL + 3)
+@case(11, seconds=13)
 async def check_after_blocking(t: Trial) -> None:
     """After the event loop was blocked beyond the deadline, the first check() fails, unless renewals went on meanwhile."""
-    driver = await t.driver(ttl=TTL)
+    driver = await t.driver(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     await t.rival(t.name("lock"))
     # If the rival gets the lock during the stall, a successful check is an overlap.
-    if await work.verdict(work.send("check", stall_ms=(TTL + 3) * 1000)):
+    if await work.verdict(work.send("check", stall_ms=(t.ttl + 3) * 1000)):
         await work.leave()
     else:
         expect(t.language.event_loop, "the hold was lost because one thread was blocked")
@@ -187,10 +187,10 @@ async def unnoticed_eviction(t: Trial) -> None:
     await work.command.ends_with("Lost")
 
 
-@case(12, seconds=TTL)
+@case(12, seconds=10)
 async def unnoticed_expiry(t: Trial) -> None:
     """A block whose session expired ends with Lost, even if it never looked."""
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     work = await driver.hold(t.name("lock"), blind=True)
     rival = await t.rival(t.name("lock"))
     proxy.cut_off()
@@ -199,7 +199,7 @@ async def unnoticed_expiry(t: Trial) -> None:
     await work.leave("Lost")
 
 
-@case(13, quick=True, seconds=2 * VIGIL)
+@case(13, quick=True, seconds=4)
 async def forced_release(t: Trial) -> None:
     """After a forced release, the holder is told and its fenced write is refused. Reconnecting does not take the lock again."""
     name, key = t.name("lock"), DATA_PREFIX + t.name("key")

@@ -12,7 +12,7 @@ from ..cluster import MEMBERS, ClusterOptions
 from ..driver import Command, Driver, Work
 from ..rival import Rival
 from ..system import free_port
-from ..trial import TTL, Trial
+from ..trial import Trial
 from ..waiting import expect, now, until
 
 #: nginx closes a connection on which the member has been silent for this many seconds.
@@ -57,8 +57,8 @@ class Positions:
 
 
 async def _survive(t: Trial, fault: str, inflict: Callable[[int], Awaitable[None]]) -> None:
-    # Surviving on a short TTL is a matter of speed. Whichever member leads, it still does when its turn comes.
-    positions = await Positions.take(t, await t.driver(ttl=TTL if t.group.timed else 3 * TTL))
+    # Whichever member leads, it still does when its turn comes.
+    positions = await Positions.take(t, await t.driver(ttl=t.ttl))
     for member in MEMBERS:
         await t.together(f"{fault} member {member}", partial(inflict, member))
         await positions.expect_unchanged(f"after the {fault} of member {member}")
@@ -74,13 +74,13 @@ async def _restart(t: Trial, how: signal.Signals, downtime: float, member: int) 
 @case(5, seconds=15, cluster=ClusterOptions())
 async def rolling_restart(t: Trial) -> None:
     """A rolling restart changes no token and no position, and causes no error."""
-    await _survive(t, "restart", partial(_restart, t, signal.SIGTERM, TTL / 3))
+    await _survive(t, "restart", partial(_restart, t, signal.SIGTERM, 3))
 
 
 @case(5, quick=True, seconds=20, cluster=ClusterOptions())
 async def member_killed(t: Trial) -> None:
     """Killing any member changes no token and no position, and causes no error."""
-    await _survive(t, "kill", partial(_restart, t, signal.SIGKILL, TTL / 2))
+    await _survive(t, "kill", partial(_restart, t, signal.SIGKILL, 5))
 
 
 @case(5, seconds=40, cluster=ClusterOptions())
@@ -89,7 +89,7 @@ async def member_frozen(t: Trial) -> None:
 
     async def freeze(member: int) -> None:
         t.cluster.pause(member)
-        await asyncio.sleep(TTL + 1 if t.group.timed else 3 * TTL + 1)
+        await asyncio.sleep(t.ttl + 1)
         await t.cluster.resume(member)
 
     await _survive(t, "freeze", freeze)
@@ -98,16 +98,16 @@ async def member_frozen(t: Trial) -> None:
 @case(6, seconds=12)
 async def proxy_restarts(t: Trial) -> None:
     """A restart of the proxy affects neither a holder nor a waiter."""
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     positions = await Positions.take(t, driver)
     t.log("restarting the proxy")
     await proxy.restart(downtime=1)
-    await asyncio.sleep(TTL)
+    await asyncio.sleep(t.ttl)
     await positions.expect_unchanged("one TTL after the proxy's restart")
     await positions.finish()
 
 
-@case(10, seconds=NGINX_TIMEOUT + 5)
+@case(10, seconds=65)
 async def default_nginx(t: Trial) -> None:
     """Through default nginx, a free lock is granted within 1 s, and holding and waiting outlast nginx's 60 s timeout."""
     port = free_port()
@@ -116,7 +116,7 @@ async def default_nginx(t: Trial) -> None:
     await nginx.listening(process, port)
     if t.language.grpc:
         t.notes.append("speaks gRPC, so nginx uses grpc_pass instead of proxy_pass")
-    driver = await t.driver(ttl=TTL, via=[port])
+    driver = await t.driver(ttl=t.ttl, via=[port])
     positions = await Positions.take(t, driver)
     await asyncio.sleep(NGINX_TIMEOUT + 3)
     await positions.expect_unchanged("after nginx's timeout")

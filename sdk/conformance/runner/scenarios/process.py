@@ -7,7 +7,7 @@ import socket
 
 from ..case import case
 from ..driver import Driver
-from ..trial import TTL, Trial
+from ..trial import Trial
 from ..waiting import Failure, expect, now, until
 
 HOLDS = 1000
@@ -17,18 +17,18 @@ MAX_THREADS = 64
 MAX_CONNECTIONS = 24
 
 
-@case(18, seconds=2 * TTL)
+@case(18, seconds=20)
 async def child_process(t: Trial) -> None:
     """A forked child neither releases its parent's hold nor keeps it alive."""
     if not t.language.forks:
         t.notes.append("cannot fork, so it started a child process instead")
     name = t.name("lock")
-    driver = await t.driver(ttl=TTL)
+    driver = await t.driver(ttl=t.ttl)
     hold = await driver.send("acquire", name=name).started()
     rival = await t.rival(name)
     await hold.send("fork", linger=False).ends_with(None)
     # A child that had damaged the parent's connections would have stopped the renewals.
-    await asyncio.sleep(TTL)
+    await asyncio.sleep(t.ttl)
     await hold.expect_safe("after the child had exited")
     await t.expect_tokens(name, [hold.token, rival.token], "after the child had exited")
 
@@ -36,7 +36,7 @@ async def child_process(t: Trial) -> None:
     t.log("killing the parent, but not the child")
     driver.process.signal(signal.SIGKILL)
     killed = now()
-    t.within(TTL + 2, (await rival.granted()).started - killed, "the takeover")
+    t.within(t.ttl + 2, (await rival.granted()).started - killed, "the takeover")
 
 
 @case(23, quick=True)

@@ -6,17 +6,17 @@ from functools import partial
 from ..case import case
 from ..clocks import WallClock
 from ..cluster import ClusterOptions
-from ..trial import TTL, Trial
+from ..trial import Trial
 from ..waiting import expect, now
 from .loss import outlive
 
 #: Long enough for a client that accumulates drift to exceed its safety margin, or to lose the lock.
-LONG_HOLD = 6 * TTL
+LONG_HOLD = 60
 
 
 async def _long_hold(t: Trial, client_rate: float) -> None:
     """libfaketime cannot reach Go's clock, so the members' clocks run at the inverse of the client's rate instead."""
-    driver, proxy = await t.proxied(ttl=TTL)
+    driver, proxy = await t.proxied(ttl=t.ttl)
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
     stopwatch = await t.api.call("/v3/lease/grant", {"TTL": 1000})
@@ -35,25 +35,25 @@ async def _long_hold(t: Trial, client_rate: float) -> None:
     await outlive(t, work, rival, notice=0)
 
 
-@case(17, seconds=LONG_HOLD + TTL, cluster=ClusterOptions(clock_rate=1 / 1.1))
+@case(17, seconds=70, cluster=ClusterOptions(clock_rate=1 / 1.1))
 async def fast_clock(t: Trial) -> None:
     """A client whose clock is 10% fast keeps a long hold, and gives it up in time when it is cut off."""
     await _long_hold(t, 1.1)
 
 
-@case(17, seconds=LONG_HOLD + TTL, cluster=ClusterOptions(clock_rate=1 / 0.95))
+@case(17, seconds=70, cluster=ClusterOptions(clock_rate=1 / 0.95))
 async def slow_clock(t: Trial) -> None:
     """A client whose clock is 5% slow keeps a long hold, and gives it up in time when it is cut off."""
     await _long_hold(t, 0.95)
 
 
-@case(17, seconds=2 * TTL, cluster=ClusterOptions(steppable_clock=True))
+@case(17, seconds=20, cluster=ClusterOptions(steppable_clock=True))
 async def wall_clock_steps(t: Trial) -> None:
     """A step of the wall clock forwards does not end a hold, and a step backwards does not prolong it."""
     clock = t.cluster.wall_clock
     if not t.language.libc_clock:
         t.notes.append("libfaketime cannot reach this runtime's clock, so only the members' wall clocks were stepped")
-    driver, proxy = await t.proxied(ttl=TTL, env=clock.environment())
+    driver, proxy = await t.proxied(ttl=t.ttl, env=clock.environment())
     work = await driver.hold(t.name("lock"))
     rival = await t.rival(t.name("lock"))
 
@@ -63,10 +63,10 @@ async def wall_clock_steps(t: Trial) -> None:
 
     await t.together("step the clock an hour forwards", partial(step, 3600))
     await work.expect_safe("after the step forwards")
-    await asyncio.sleep(TTL / 2)
+    await asyncio.sleep(t.ttl / 2)
     await work.expect_safe("after the step forwards")
     await t.together("cut the holders off", partial(asyncio.sleep, 0))
     proxy.cut_off()
     await t.together("step the clock an hour backwards", partial(step, 0))
-    await outlive(t, work, rival, notice=TTL / 10)
+    await outlive(t, work, rival, notice=t.ttl / 10)
     await work.signalled()

@@ -1,0 +1,92 @@
+//! The client and its session. The Rust library reads no environment variables and leaves sessions to the application.
+
+use std::time::Duration;
+
+use baton_client::{Client, Credentials, Identity, Options, Tls};
+use baton_recipes::{Error, Session};
+use tokio::sync::Mutex;
+
+use crate::protocol::Failure;
+
+pub struct Connection {
+    ttl: Duration,
+    /// `None` once closed.
+    state: Mutex<Option<(Client, Option<Session>)>>,
+}
+
+impl Connection {
+    pub fn from_environment() -> Result<Self, Error> {
+        let identity = file("CERT")?.zip(file("KEY")?);
+        let credentials = variable("USER").zip(variable("PASSWORD"));
+        let defaults = Options::default();
+        let options = Options {
+            request_timeout: duration("COMMAND_TIMEOUT")?.unwrap_or(defaults.request_timeout),
+            tls: Tls {
+                ca: file("CACERT")?.unwrap_or_default(),
+                identity: identity.map(|(certificates, key)| Identity { certificates, key }),
+                ..Tls::default()
+            },
+            credentials: credentials.map(|(user, password)| Credentials { user, password }),
+            ..defaults
+        };
+        let client = Client::with_options(
+            variable("ENDPOINTS").unwrap_or_default().split(','),
+            options,
+        )?;
+        Ok(Self {
+            ttl: duration("TTL")?.unwrap_or(Duration::from_secs(10)),
+            state: Mutex::new(Some((client, None))),
+        })
+    }
+
+    /// Returns the session, and opens a new one if the previous one has ended.
+    pub async fn session(&self) -> Result<Session, Failure> {
+        let mut state = self.state.lock().await;
+        let Some((client, session)) = &mut *state else {
+            return Err(Failure::new("Closed", "the client is closed"));
+        };
+        if let Some(session) = session.as_ref().filter(|session| session.is_alive()) {
+            return Ok(session.clone());
+        }
+        let opened = Session::builder(client)
+            .ttl(self.ttl)
+            .label(Session::process_label())
+            .open()
+            .await?;
+        Ok(session.insert(opened).clone())
+    }
+
+    pub async fn close(&self) -> Result<(), Error> {
+        match self.state.lock().await.take() {
+            Some((_, Some(session))) => session.close().await,
+            _ => Ok(()),
+        }
+    }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(format!("BATON_{name}")).ok()
+}
+
+fn parsed<T, E: ToString>(
+    name: &str,
+    parse: impl Fn(&str) -> Result<T, E>,
+) -> Result<Option<T>, Error> {
+    let invalid = |text: &str, error: E| {
+        Error::Invalid(format!(
+            "invalid BATON_{name} {text:?}: {}",
+            error.to_string()
+        ))
+    };
+    variable(name)
+        .map(|text| parse(&text).map_err(|error| invalid(&text, error)))
+        .transpose()
+}
+
+fn file(name: &str) -> Result<Option<Vec<u8>>, Error> {
+    parsed(name, |path| std::fs::read(path))
+}
+
+fn duration(name: &str) -> Result<Option<Duration>, Error> {
+    parsed(name, humantime::parse_duration)
+}

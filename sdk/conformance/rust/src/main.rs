@@ -1,0 +1,287 @@
+//! The conformance driver for `baton-recipes`. `sdk/conformance/README.md` describes the protocol.
+
+mod connection;
+mod protocol;
+mod work;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_recipes::{ActiveJob, Error, LeaderEvent, MutexGuard, Settled};
+use futures_util::StreamExt;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use connection::Connection;
+use protocol::{Command, Failure, Lock, Outcome, Request, emit};
+use work::{Held, Instruction, Works};
+
+/// Longer than any scenario, so that a worker never drops a handler that is slow to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3600);
+
+struct Driver {
+    connection: Connection,
+    works: Arc<Works>,
+    /// The cancellation signal of each running command.
+    cancellations: Mutex<BTreeMap<u64, watch::Sender<bool>>>,
+}
+
+// One thread, so that `stall_ms` blocks the library's tasks too.
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> std::io::Result<()> {
+    // Tokio's stdin uses a thread pool, whose size would distort `stats`.
+    let (sender, mut lines) = mpsc::unbounded_channel();
+    #[allow(clippy::disallowed_methods, reason = "reads real stdin")]
+    std::thread::spawn(move || {
+        std::io::stdin()
+            .lines()
+            .try_for_each(|line| sender.send(line))
+    });
+    let driver = match Connection::from_environment() {
+        Ok(connection) => Arc::new(Driver {
+            connection,
+            works: Arc::default(),
+            cancellations: Mutex::default(),
+        }),
+        Err(error) => {
+            emit(None, "ready", Failure::from(error).fields());
+            return Ok(());
+        }
+    };
+    emit(None, "ready", json!({}));
+    while let Some(line) = lines.recv().await {
+        let Request { id, command } = serde_json::from_str(&line?)?;
+        let driver = driver.clone();
+        driver
+            .cancellations
+            .lock()
+            .insert(id, watch::Sender::new(false));
+        tokio::spawn(async move {
+            let result = driver.execute(id, command).await;
+            driver.cancellations.lock().remove(&id);
+            emit(
+                Some(id),
+                "done",
+                result.unwrap_or_else(|failure| failure.fields()),
+            );
+        });
+    }
+    Ok(())
+}
+
+impl Driver {
+    /// Returns the fields of the command's `done` event.
+    async fn execute(&self, id: u64, command: Command) -> Result<Value, Failure> {
+        match command {
+            Command::Lock(lock) => self.lock(id, lock).await?,
+            Command::Acquire { name } => {
+                let guard = self.connection.session().await?.mutex(name).lock().await?;
+                self.works
+                    .start(id, Held::Lock(guard.grant().clone()), Some(guard));
+            }
+            Command::Release { work } => {
+                // `release` consumes the guard, so a second release cannot be expressed.
+                let guard = self.works.get(work).guard.lock().take();
+                if let Some(guard) = guard {
+                    guard.release().await?;
+                }
+            }
+            Command::Finish { work, outcome } => {
+                // The library may already have dropped the work.
+                let _ = self
+                    .works
+                    .get(work)
+                    .instructions
+                    .send(Instruction::Finish(outcome));
+            }
+            Command::Check { work, stall_ms } => {
+                #[allow(
+                    clippy::disallowed_methods,
+                    reason = "the command is meant to block the runtime"
+                )]
+                std::thread::sleep(Duration::from_millis(stall_ms.unwrap_or(0)));
+                let is_held = match &self.works.get(work).held {
+                    Held::Lock(grant) => grant.is_held(),
+                    Held::Job(job) => job.is_held(),
+                };
+                if !is_held {
+                    return Err(Failure::new("Lost", "is_held() returned false"));
+                }
+            }
+            Command::Put { work, key, value } => match &self.works.get(work).held {
+                Held::Lock(grant) => _ = grant.put(key, value).await?,
+                Held::Job(_) => unreachable!("only lock holders write"),
+            },
+            Command::Nest { work, name } => {
+                let (reply, result) = oneshot::channel();
+                let _ = self
+                    .works
+                    .get(work)
+                    .instructions
+                    .send(Instruction::Nest(name, reply));
+                result
+                    .await
+                    .map_err(|_| Failure::new("Lost", "the outer block has ended"))??;
+            }
+            Command::Lead { name, value } => {
+                let term = |leadership: Arc<baton_recipes::Leadership>| {
+                    let work = self
+                        .works
+                        .start(id, Held::Lock(leadership.grant().clone()), None);
+                    async {
+                        work.run(false).await;
+                        ControlFlow::<Infallible>::Continue(())
+                    }
+                };
+                self.connection
+                    .session()
+                    .await?
+                    .election(name)
+                    .lead(value, term)
+                    .await?;
+            }
+            Command::Observe { name } => self.observe(id, name).await?,
+            Command::Push { queue, payload } => {
+                self.connection
+                    .session()
+                    .await?
+                    .queue(queue)?
+                    .push(payload)
+                    .await?;
+            }
+            Command::Work {
+                queue,
+                concurrency,
+                grace_ms,
+            } => self.work(id, &queue, concurrency, grace_ms).await?,
+            Command::Cancel { target } => {
+                if let Some(cancellation) = self.cancellations.lock().get(&target) {
+                    cancellation.send_replace(true);
+                }
+            }
+            Command::Close => {
+                self.connection.close().await?;
+                self.works.clear();
+            }
+            // The library has one Tokio task per hold, which costs only memory, so this counts threads.
+            Command::Stats => {
+                let threads = std::fs::read_dir("/proc/self/task").map_err(other)?;
+                return Ok(json!({"tasks": threads.count()}));
+            }
+            Command::Fork { linger: true } => {
+                tokio::process::Command::new("sleep")
+                    .arg("120")
+                    .spawn()
+                    .map_err(other)?;
+            }
+            Command::Fork { linger: false } => {
+                tokio::process::Command::new("true")
+                    .status()
+                    .await
+                    .map_err(other)?;
+            }
+        }
+        Ok(json!({}))
+    }
+
+    async fn cancelled(&self, id: u64) {
+        let mut cancellation = self.cancellations.lock()[&id].subscribe();
+        let _ = cancellation.wait_for(|cancelled| *cancelled).await;
+    }
+
+    async fn lock(&self, id: u64, lock: Lock) -> Result<(), Failure> {
+        let mutex = self.connection.session().await?.mutex(lock.name);
+        let body = |grant| {
+            self.works
+                .start(id, Held::Lock(grant), None)
+                .run(lock.blind)
+        };
+        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs a guard.
+        let outcome = if lock.blind || lock.nests {
+            mutex.run(body).await?
+        } else {
+            let acquire = async {
+                match (lock.is_try, lock.timeout_ms) {
+                    (true, _) => mutex
+                        .try_lock()
+                        .await?
+                        .ok_or(Failure::new("Busy", "try_lock returned None")),
+                    (_, Some(ms)) => Ok(mutex.lock().timeout(Duration::from_millis(ms)).await?),
+                    _ => Ok(mutex.lock().await?),
+                }
+            };
+            let guard: MutexGuard = tokio::select! {
+                guard = acquire => guard?,
+                () = self.cancelled(id) => return Err(Failure::new("Cancelled", "the future was dropped")),
+            };
+            let outcome = body(guard.grant().clone()).await;
+            guard.release().await?;
+            outcome
+        };
+        match outcome {
+            Outcome::Fail => Err(Failure::new("Failed", "boom")),
+            Outcome::Ok | Outcome::Stop => Ok(()),
+        }
+    }
+
+    async fn observe(&self, id: u64, name: String) -> Result<(), Failure> {
+        let mut events = self.connection.session().await?.election(name).observe();
+        while let Some(event) = events.next().await {
+            let fields = match event? {
+                LeaderEvent::Elected(leader) | LeaderEvent::Updated(leader) => json!({
+                    "token": leader.candidate.token.get().to_string(),
+                    "value": String::from_utf8_lossy(&leader.candidate.value),
+                }),
+                LeaderEvent::NoLeader { .. } => json!({}),
+                LeaderEvent::Resynced => continue,
+            };
+            emit(Some(id), "leader", fields);
+        }
+        Ok(())
+    }
+
+    async fn work(
+        &self,
+        id: u64,
+        queue: &str,
+        concurrency: usize,
+        grace_ms: u64,
+    ) -> Result<(), Failure> {
+        let works = self.works.clone();
+        let handler = move |job: ActiveJob| {
+            let work = works.start(id, Held::Job(job), None);
+            async {
+                match work.run(false).await {
+                    Outcome::Ok => Ok(()),
+                    Outcome::Fail => Err("boom"),
+                    Outcome::Stop => Err("stopped"),
+                }
+            }
+        };
+        let report = move |_: &baton_recipes::Job, settled: &Settled| match settled {
+            Settled::Lost(reason) => emit(Some(id), "error", Failure::new("Lost", reason).fields()),
+            Settled::Error(error) => emit(Some(id), "error", Failure::from(error.clone()).fields()),
+            _ => {}
+        };
+        loop {
+            let worker = self.connection.session().await?.queue(queue)?.worker();
+            let worker = worker
+                .concurrency(concurrency)
+                .grace(Duration::from_millis(grace_ms));
+            let worker = worker.stop_timeout(STOP_TIMEOUT).on_settled(report);
+            match worker.run(handler.clone(), self.cancelled(id)).await {
+                // A worker ends with its session, and the application starts the next one.
+                Err(Error::Lost(_)) => {}
+                result => return Ok(result?),
+            }
+        }
+    }
+}
+
+fn other(error: std::io::Error) -> Failure {
+    Failure::new("Other", error)
+}

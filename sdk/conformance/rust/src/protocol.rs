@@ -1,0 +1,134 @@
+//! The commands and events of the driver protocol.
+
+use std::io::Write;
+
+use baton_recipes::Error;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+#[derive(Deserialize)]
+pub struct Request {
+    pub id: u64,
+    #[serde(flatten)]
+    pub command: Command,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "op", rename_all = "lowercase")]
+pub enum Command {
+    Lock(Lock),
+    Acquire {
+        name: String,
+    },
+    Release {
+        work: usize,
+    },
+    Finish {
+        work: usize,
+        outcome: Outcome,
+    },
+    Check {
+        work: usize,
+        stall_ms: Option<u64>,
+    },
+    Put {
+        work: usize,
+        key: String,
+        value: String,
+    },
+    Nest {
+        work: usize,
+        name: String,
+    },
+    Lead {
+        name: String,
+        value: String,
+    },
+    Observe {
+        name: String,
+    },
+    Push {
+        queue: String,
+        payload: String,
+    },
+    Work {
+        queue: String,
+        concurrency: usize,
+        grace_ms: u64,
+    },
+    Cancel {
+        target: u64,
+    },
+    Close,
+    Stats,
+    Fork {
+        linger: bool,
+    },
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Lock {
+    pub name: String,
+    #[serde(rename = "try")]
+    pub is_try: bool,
+    pub timeout_ms: Option<u64>,
+    pub blind: bool,
+    pub nests: bool,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    Ok,
+    Fail,
+    Stop,
+}
+
+/// An error under the name that the SDKs have for it.
+#[derive(Clone)]
+pub struct Failure {
+    pub name: &'static str,
+    pub message: String,
+}
+
+impl Failure {
+    pub fn new(name: &'static str, message: impl ToString) -> Self {
+        let message = message.to_string();
+        Self { name, message }
+    }
+
+    pub fn fields(&self) -> Value {
+        json!({"error": self.name, "message": self.message})
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        use baton_client::Error as Client;
+        let name = match &error {
+            Error::TimedOut(_) => "Busy",
+            Error::Deadlock { .. } => "Deadlock",
+            Error::Lost(_) | Error::Stale { .. } => "Lost",
+            Error::Invalid(_) | Error::Client(Client::Invalid(_)) => "Invalid",
+            Error::Client(Client::Unavailable { .. }) => "Unavailable",
+            Error::Client(Client::Unknown { .. }) => "OutcomeUnknown",
+            Error::Client(Client::Refused(refusal))
+                if refusal.is_unauthenticated() || refusal.is_permission_denied() =>
+            {
+                "Denied"
+            }
+            _ => "Other",
+        };
+        Self::new(name, error)
+    }
+}
+
+/// Writes an event. `id` is the command that caused it.
+pub fn emit(id: Option<u64>, event: &str, mut fields: Value) {
+    fields["event"] = event.into();
+    if let Some(id) = id {
+        fields["id"] = id.into();
+    }
+    writeln!(std::io::stdout().lock(), "{fields}").expect("the runner reads stdout");
+}

@@ -1,0 +1,134 @@
+//! Work: the body of a lock block, a leader's callback or a job handler.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use baton_recipes::{ActiveJob, Error, Grant, MutexGuard};
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::protocol::{Outcome, emit};
+
+/// What a work holds.
+#[derive(Clone)]
+pub enum Held {
+    Lock(Grant),
+    Job(ActiveJob),
+}
+
+pub enum Instruction {
+    Finish(Outcome),
+    Nest(String, oneshot::Sender<Result<(), Error>>),
+}
+
+/// The handle through which commands reach a work.
+pub struct Handle {
+    pub held: Held,
+    pub instructions: mpsc::UnboundedSender<Instruction>,
+    /// The guard of an `acquire`, until its release.
+    pub guard: Mutex<Option<MutexGuard>>,
+}
+
+/// Every work so far. A work's number is its index.
+#[derive(Default)]
+pub struct Works(Mutex<Vec<Arc<Handle>>>);
+
+impl Works {
+    /// Registers a work for command `id`, and emits `started`.
+    pub fn start(&self, id: u64, held: Held, guard: Option<MutexGuard>) -> Work {
+        let (sender, instructions) = mpsc::unbounded_channel();
+        let mut works = self.0.lock();
+        let number = works.len();
+        works.push(Arc::new(Handle {
+            held: held.clone(),
+            instructions: sender,
+            guard: Mutex::new(guard),
+        }));
+        let fields = match &held {
+            Held::Lock(grant) => json!({"work": number, "token": grant.token().get().to_string()}),
+            Held::Job(job) => json!({
+                "work": number,
+                "token": job.token().get().to_string(),
+                "payload": String::from_utf8_lossy(job.payload()),
+                "attempt": job.attempt(),
+            }),
+        };
+        emit(Some(id), "started", fields);
+        Work {
+            id,
+            number,
+            held,
+            instructions,
+            is_running: false,
+        }
+    }
+
+    pub fn get(&self, number: usize) -> Arc<Handle> {
+        self.0.lock()[number].clone()
+    }
+
+    /// Drops the handles, which keep the client's connection open.
+    pub fn clear(&self) {
+        self.0.lock().clear();
+    }
+}
+
+pub struct Work {
+    id: u64,
+    number: usize,
+    held: Held,
+    instructions: mpsc::UnboundedReceiver<Instruction>,
+    is_running: bool,
+}
+
+impl Work {
+    /// Runs until `finish`. Unless it is `blind`, reports the signal to stop and keeps running.
+    pub async fn run(mut self, blind: bool) -> Outcome {
+        self.is_running = true;
+        let mut subscribed = !blind;
+        loop {
+            let instruction = tokio::select! {
+                () = stopped(&self.held), if subscribed => {
+                    subscribed = false;
+                    emit(Some(self.id), "signal", json!({"work": self.number}));
+                    continue;
+                }
+                instruction = self.instructions.recv() => instruction,
+            };
+            match (instruction, &self.held) {
+                (Some(Instruction::Finish(outcome)), _) => {
+                    self.is_running = false;
+                    return outcome;
+                }
+                (Some(Instruction::Nest(name, reply)), Held::Lock(grant)) => {
+                    let _ = reply.send(grant.session().mutex(name).run(async |_| ()).await);
+                }
+                (Some(Instruction::Nest(..)), Held::Job(_)) => {
+                    unreachable!("only locks are nested")
+                }
+                (None, _) => pending().await,
+            }
+        }
+    }
+}
+
+impl Drop for Work {
+    /// `Mutex::run` and `Election::lead` stop work by dropping it.
+    fn drop(&mut self) {
+        if self.is_running {
+            emit(
+                Some(self.id),
+                "signal",
+                json!({"work": self.number, "ended": true}),
+            );
+        }
+    }
+}
+
+async fn stopped(held: &Held) {
+    match held {
+        Held::Lock(grant) => _ = grant.lost().await,
+        Held::Job(job) => _ = job.stopped().await,
+    }
+}
