@@ -52,9 +52,8 @@ impl Name {
 
     /// Returns the session that waits for or holds this name with `pair`, or `None` for a foreign key.
     pub(crate) fn session_of(&self, pair: &KeyValue) -> Option<SessionId> {
-        let directory = keys::waiter_directory(&pair.key, pair.lease)?;
-        let is_waiter = directory == self.0.as_bytes() || lock::is_reader(&self.0, &pair.key);
-        (pair.lease != 0 && is_waiter).then_some(SessionId::from_lease(pair.lease))
+        let is_waiter = lock::is_waiter(self.0.as_bytes(), &pair.key, pair.lease);
+        is_waiter.then_some(SessionId::from_lease(pair.lease))
     }
 }
 

@@ -3,7 +3,7 @@
 use baton_client::{Compare, Op, Txn};
 use baton_proto::etcdserverpb as pb;
 use baton_recipes::Name;
-use baton_recipes_core::wait_queue::lock::read_lock_of;
+use baton_recipes_core::wait_queue::lock;
 use clap::Args;
 use pb::response_op::Response;
 
@@ -91,7 +91,7 @@ pub async fn fenced(
         if let Some((name, session)) = own.rsplit_once('/')
             && let Ok(session) = session.parse()
         {
-            Name::from(read_lock_of(name).unwrap_or(name)).check_writes(session, &txn)?;
+            Name::from(lock::of_directory(name)).check_writes(session, &txn)?;
         }
     }
     let mut txn_response = context.client.txn(txn).await?;

@@ -4,7 +4,7 @@ use baton_client::Get;
 use baton_client::mvccpb::KeyValue;
 use baton_recipes::Waiter;
 use baton_recipes_core::RESERVED;
-use baton_recipes_core::wait_queue::lock::read_lock_of;
+use baton_recipes_core::wait_queue::lock;
 
 use crate::context::Context;
 use crate::go;
@@ -16,7 +16,7 @@ pub fn name_of(pair: &KeyValue) -> Option<&str> {
     let (directory, lease) = str::from_utf8(&pair.key).ok()?.rsplit_once('/')?;
     let is_waiter = pair.lease != 0 && go::parse_int(lease, 16) == Ok(pair.lease);
     let is_lock = !directory.is_empty() && !directory.starts_with(RESERVED);
-    (is_waiter && is_lock).then(|| read_lock_of(directory).unwrap_or(directory))
+    (is_waiter && is_lock).then(|| lock::of_directory(directory))
 }
 
 /// Describes why a foreign key blocks the queue of `name`, and how to fix that.
@@ -61,6 +61,7 @@ mod tests {
         assert_eq!(name_of(&pair("a/b/1f", 31)), Some("a/b"));
         assert_eq!(name_of(&pair("a/-5", -5)), Some("a"));
         assert_eq!(name_of(&pair("a/+readers/2/1f", 31)), Some("a"));
+        assert_eq!(name_of(&pair("a/+writers/2/1f", 31)), Some("a"));
         assert_eq!(name_of(&pair("a/1f", 0)), None);
         assert_eq!(name_of(&pair("a/1f", 30)), None);
         assert_eq!(name_of(&pair("1f", 31)), None);

@@ -42,7 +42,7 @@ pub const WITH_QUOTAS: u32 = 11;
 /// First feature level at which the state machine chooses the jobs to claim.
 pub const WITH_QUEUE_STEPS: u32 = 12;
 /// First feature level that supports client-renewed sessions. Older releases would report deadlocks between their independent holds.
-pub const WITH_SESSIONS: u32 = 13;
+pub const WITH_SESSIONS: u32 = baton_state_machine::NUMBERED_WRITERS_LEVEL;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";

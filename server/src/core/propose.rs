@@ -216,7 +216,7 @@ impl Core {
         let mut command = Command {
             origin: identity.member_id,
             request_id: id,
-            level: feature_level::needed_by(&op),
+            level: feature_level::needed_by(&op).max(self.holder_rules_level(&op)),
             caller: caller.cloned(),
             time: self.history_timestamp(&op),
             uses_reserve: false,
@@ -248,6 +248,29 @@ impl Core {
         };
         match may_change && self.state().read().holds_kept() > 0 {
             true => u64::try_from(since_epoch().as_millis()).unwrap_or_default(),
+            false => 0,
+        }
+    }
+
+    /// Returns the feature level that selects who counts as a lock's holder, or 0 if the effect of `op` does not depend on that.
+    fn holder_rules_level(&self, op: &Op) -> u32 {
+        let changes_keys = matches!(
+            op,
+            Op::Put(_)
+                | Op::DeleteRange(_)
+                | Op::Txn(_)
+                | Op::QueueStep(_)
+                | Op::LeaseRevoke(_)
+                | Op::Expire(_)
+        );
+        if !changes_keys {
+            return 0;
+        }
+        let state = self.state().read();
+        match state.tracks_holders()
+            && feature_level::of_cluster(&state) >= feature_level::WITH_SESSIONS
+        {
+            true => feature_level::WITH_SESSIONS,
             false => 0,
         }
     }

@@ -65,8 +65,10 @@ impl State {
                 || named.is_some() && !matches!(command.op, Some(Op::QueueStep(_))),
         };
         self.alarms.uses_reserve = command.uses_reserve;
+        self.command_level = command.level;
         let outcome = self.run(term, command, answering, &mut changes);
         self.alarms.uses_reserve = false;
+        self.command_level = 0;
         if is_awaited && let Err(ApplyError::QuotaExceeded(why)) = &outcome {
             self.quotas.count_rejection(&why.prefix);
         }

@@ -5,17 +5,17 @@
 //! both lookups without scanning and sorting the range.
 //!
 //! The range of a prefix that ends in `/` covers whole directories: `[a/b/, a/b0)` is `a/b/` and its subdirectories. A lookup
-//! visits each of them. Readers and semaphore waiters can have a subdirectory each, so the readers of a lock, and the queue of a
-//! semaphore, are indexed as one *flat* directory that includes its subdirectories.
+//! visits each of them. Numbered waiters can have a subdirectory each, so the readers of a lock, its numbered writers, and the queue
+//! of a semaphore are each indexed as one *flat* directory that includes its subdirectories.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 
-use baton_recipes_core::RESERVED;
 use baton_recipes_core::wait_queue::keys::SEMAPHORES;
-use baton_recipes_core::wait_queue::lock::{READERS, strip_readers};
+use baton_recipes_core::wait_queue::lock::{READERS, WRITERS};
 use baton_recipes_core::wait_queue::semaphore;
+use baton_recipes_core::{RESERVED, run_once};
 use smallvec::SmallVec;
 
 use crate::key_range::KeyRange;
@@ -58,7 +58,7 @@ impl Item for Created {
 struct Directory {
     /// Never empty.
     keys: Sorted<Created>,
-    /// The last revision that deleted a key older than all of `keys`, here or in the [`counterpart`]. Used only for diagnostics,
+    /// The last revision that deleted a key older than all of `keys`, here or in the [`counterparts`]. Used only for diagnostics,
     /// and 0 after a restart.
     advanced_at: i64,
     /// Number of `keys` that are [weighted](is_weighted).
@@ -118,29 +118,39 @@ fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Returns the length of the flat directory that contains `directory`, if there is one.
 fn flat_len(directory: &[u8]) -> Option<usize> {
-    if directory.starts_with(RESERVED.as_bytes()) {
+    if directory.starts_with(RESERVED.as_bytes())
+        && !directory.starts_with(run_once::PREFIX.as_bytes())
+    {
         return semaphore::queue_prefix(directory).map(<[u8]>::len);
     }
     // The search for one byte is much faster, and rules out nearly all keys.
-    if !directory.contains(&READERS.as_bytes()[0]) {
+    if !directory.contains(&b'+') {
         return None;
     }
-    let lock = strip_readers(directory).len();
-    (lock < directory.len()).then_some(lock + READERS.len() + 2)
+    (1..=directory.len()).find(|len| strip_numbered(&directory[..*len]).is_some())
 }
 
-/// Returns the other directory of a read-write lock: the readers' for the writers', and the reverse.
-fn counterpart(directory: &[u8]) -> SmallVec<[u8; 128]> {
-    let name = &directory[..directory.len() - 1];
-    if let Some(writers) = name.strip_suffix(READERS.as_bytes())
-        && writers.ends_with(b"/")
-    {
-        return SmallVec::from_slice(writers);
-    }
-    let mut readers = SmallVec::from_slice(directory);
-    readers.extend_from_slice(READERS.as_bytes());
-    readers.push(b'/');
-    readers
+/// Returns `<name>/` if `directory` is `<name>/+readers/` or `<name>/+writers/`.
+fn strip_numbered(directory: &[u8]) -> Option<&[u8]> {
+    let directory = directory.strip_suffix(b"/")?;
+    let strip = |segment: &str| directory.strip_suffix(segment.as_bytes());
+    let lock = strip(READERS).or_else(|| strip(WRITERS))?;
+    lock.ends_with(b"/").then_some(lock)
+}
+
+/// Returns the other directories of the lock that `directory` belongs to.
+fn counterparts(directory: &[u8]) -> impl Iterator<Item = SmallVec<[u8; 128]>> {
+    let lock = strip_numbered(directory).unwrap_or(directory);
+    let all = [None, Some(READERS), Some(WRITERS)].into_iter();
+    let all = all.map(move |segment| {
+        let mut path = SmallVec::from_slice(lock);
+        if let Some(segment) = segment {
+            path.extend_from_slice(segment.as_bytes());
+            path.push(b'/');
+        }
+        path
+    });
+    all.filter(move |path| path[..] != *directory)
 }
 
 /// Live keys in any order.
@@ -210,8 +220,10 @@ impl Directories {
         if directory.keys.is_empty() {
             self.0.remove(path);
         }
-        if let Some(other) = self.0.get_mut(&counterpart(path)[..]) {
-            other.note_deletion(created, deleted);
+        for other in counterparts(path) {
+            if let Some(other) = self.0.get_mut(&other[..]) {
+                other.note_deletion(created, deleted);
+            }
         }
     }
 
@@ -395,13 +407,16 @@ mod tests {
     use crate::range_scan::RangeScan;
     use crate::{State, txn};
 
-    const DIRECTORIES: [&str; 10] = [
+    const DIRECTORIES: [&str; 13] = [
         "a/",
         "a/b/",
         "a/b/c/",
         "a/+readers/",
         "a/+readers/1/",
         "a/+readers/1/+readers/2/",
+        "a/+writers/1/",
+        "a/+writers/2/",
+        "a/+writers/1/+readers/2/",
         "baton.recipes/semaphore/s/line/1/2/",
         "baton.recipes/semaphore/s/line/3/1/",
         "b/",
@@ -451,6 +466,8 @@ mod tests {
             "a/b",
             "a/+readers",
             "a/+readers/1",
+            "a/+writers",
+            "a/+writers/1",
             "baton.recipes/semaphore/s",
             "baton.recipes/semaphore/s/line",
             "baton.recipes/semaphore/s/line/1",
@@ -568,11 +585,14 @@ mod tests {
     fn a_wait_queue_has_few_directories_however_many_numbers_its_keys_have() {
         let mut directories = Directories::default();
         for n in 1..100 {
-            directories.add(format!("l/+readers/{n}/1f").as_bytes(), n);
+            for lock in ["l", "baton.recipes/once/t/line"] {
+                directories.add(format!("{lock}/+readers/{n}/1f").as_bytes(), n);
+                directories.add(format!("{lock}/+writers/{n}/1f").as_bytes(), n);
+            }
             let permit = format!("baton.recipes/semaphore/s/line/s{n}/{n}/1f");
             directories.add(permit.as_bytes(), n);
         }
-        assert_eq!(directories.0.len(), 2);
+        assert_eq!(directories.0.len(), 5);
     }
 
     #[test]
@@ -595,7 +615,13 @@ mod tests {
 
     #[test]
     fn a_queue_remembers_when_its_oldest_key_became_first() {
-        let keys = ["l/+readers/7/1", "l/2", "l/3", "l/+readers/8/4", "l/5"];
+        let keys = [
+            "l/+readers/7/1",
+            "l/2",
+            "l/+writers/9/3",
+            "l/+readers/8/4",
+            "l/5",
+        ];
         let queue = KeyRange::directory(b"l");
         let mut directories = Directories::default();
         for (created, key) in (1..).zip(keys) {

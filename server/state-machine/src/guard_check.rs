@@ -122,7 +122,7 @@ impl<'a> Claim<'a> {
             return Ok(());
         }
         for (prefix, lock) in self.state.guards.over(&range) {
-            let holder = self.state.holder(lock);
+            let holder = self.state.holder_at(lock, self.state.command_level);
             if !holder.as_ref().is_some_and(|holder| self.is_of(holder)) {
                 return Err(self.refusal(prefix, lock, holder));
             }

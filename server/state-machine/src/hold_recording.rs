@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::applied::Changes;
 use crate::entry::with_value;
-use crate::{Archive, Event, Holder, Response, State};
+use crate::{Archive, Event, Holder, NUMBERED_WRITERS_LEVEL, Response, State};
 
 /// Locks with longer names are not recorded.
 const NAME_BYTES_MAX: usize = 4096;
@@ -32,14 +32,14 @@ impl State {
         changes: &mut Changes,
     ) {
         let events = changes.events.iter().flat_map(|revision| &revision.events);
-        let locks: BTreeSet<Bytes> = events.filter_map(lock_of).collect();
+        let locks: BTreeSet<Bytes> = events.filter_map(|it| lock_of(it, command.level)).collect();
         let end = match command.op {
             Some(Op::Expire(_)) => End::Expired,
             Some(Op::LeaseRevoke(_) | Op::Invalidate(_)) => End::Revoked,
             _ => End::Released,
         };
         for lock in locks {
-            let holder = self.holder(&lock);
+            let holder = self.holder_at(&lock, command.level);
             let token = holder.as_ref().map(|holder| holder.fencing_token);
             let before = self.holds.active(&lock);
             if before.map(|(_, hold)| hold.fencing_token) == token {
@@ -78,7 +78,7 @@ impl State {
 }
 
 /// Returns the lock whose queue an event joined or left.
-fn lock_of(event: &Event) -> Option<Bytes> {
+fn lock_of(event: &Event, level: u32) -> Option<Bytes> {
     // With an unchanged lease, only the value changed.
     let leases = [event.kv.lease, event.lease_before()];
     if leases[0] == leases[1] {
@@ -89,5 +89,9 @@ fn lock_of(event: &Event) -> Option<Bytes> {
     if name.starts_with(RESERVED.as_bytes()) || name.len() > NAME_BYTES_MAX {
         return None;
     }
+    let name = match level >= NUMBERED_WRITERS_LEVEL {
+        true => lock::strip_writer(name),
+        false => name,
+    };
     Some(Bytes::copy_from_slice(lock::strip_readers(name)))
 }

@@ -76,6 +76,7 @@ pub use rows::{COMPACT as COMPACT_KEY, Rev};
 pub use state::State;
 pub use txn_scan::TxnScan;
 pub use values::ValueCacheLimits;
+pub use wait_queue::NUMBERED_WRITERS_LEVEL;
 
 /// One changed row of the state store: what survives a restart, and what a snapshot is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -36,6 +36,8 @@ pub struct State {
     pub(crate) answers: DedupTable,
     pub(crate) v2: v2::Tree,
     pub(crate) queue_cursors: Cursors,
+    /// Feature level of the command that is running, and 0 between commands.
+    pub(crate) command_level: u32,
 }
 
 impl Default for State {
@@ -61,6 +63,7 @@ impl State {
             answers: DedupTable::default(),
             v2: v2::Tree::default(),
             queue_cursors: Cursors::default(),
+            command_level: 0,
         }
     }
 

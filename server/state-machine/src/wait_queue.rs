@@ -2,21 +2,41 @@
 //!
 //! Every `directory` parameter is a [`KeyRange::directory`].
 
-use baton_recipes_core::wait_queue::keys;
 use baton_recipes_core::wait_queue::semaphore::permits_of;
+use baton_recipes_core::wait_queue::{keys, lock};
+use bytes::Bytes;
 
 use crate::directories::Listed;
 use crate::entry::KeyEntry;
 use crate::key_range::KeyRange;
 use crate::{Holder, State};
 
+/// First feature level at whose commands a [numbered writer](lock::WRITERS) counts as a holder, for write guards and the hold
+/// history. The level in the command selects the rule, so that members of all releases apply the command alike.
+pub const NUMBERED_WRITERS_LEVEL: u32 = 13;
+
 impl State {
+    /// Whether the effect of a command can depend on who holds a lock.
+    pub fn tracks_holders(&self) -> bool {
+        !self.guards.is_empty() || self.holds.count() > 0
+    }
+
     /// Returns the exclusive holder of a lock or election. Readers are not holders here.
     pub fn holder(&self, name: &[u8]) -> Option<Holder> {
-        let first = self.first_created(&KeyRange::directory(name))?;
-        let (first, _) = self.index.get(first)?;
-        // The first key may be the writer's standby reader key, which has the same create revision.
-        let key = keys::waiter(name, first.lease);
+        self.holder_at(name, NUMBERED_WRITERS_LEVEL)
+    }
+
+    /// Returns the [`holder`](Self::holder) by the rules of a feature level.
+    pub(crate) fn holder_at(&self, name: &[u8], level: u32) -> Option<Holder> {
+        let first_key = self.first_created(&KeyRange::directory(name))?;
+        let (first, _) = self.index.get(first_key)?;
+        let is_writer = level >= NUMBERED_WRITERS_LEVEL
+            && keys::waiter_directory(first_key, first.lease).map(lock::strip_writer) == Some(name);
+        let key = match is_writer {
+            true => Bytes::copy_from_slice(first_key),
+            // The first key may be the writer's standby reader key, which has the same create revision.
+            false => keys::waiter(name, first.lease),
+        };
         let (own, _) = self.index.get(&key)?;
         let is_hold = first.lease != 0
             && (own.lease, own.create_revision) == (first.lease, first.create_revision);

@@ -42,6 +42,11 @@ pub fn readers(name: &[u8]) -> Vec<u8> {
     [name, b"/", READERS.as_bytes()].concat()
 }
 
+/// Returns the directory of a lock's numbered writers.
+pub fn writers(name: &[u8]) -> Vec<u8> {
+    [name, b"/", WRITERS.as_bytes()].concat()
+}
+
 /// Returns the key of a reader.
 pub(super) fn reader(name: &str, number: u32, lease: i64) -> Bytes {
     format!("{name}/{READERS}/{number}/{}", keys::LeaseHex(lease)).into()
@@ -62,6 +67,34 @@ pub fn read_lock_of(directory: &str) -> Option<&str> {
 /// Returns the lock's name if `directory` is that of a numbered writer's key, `<name>/+writers/<number>`.
 pub fn write_lock_of(directory: &str) -> Option<&str> {
     numbered_lock_of(directory, WRITERS)
+}
+
+/// Returns the name of the lock whose waiter, of any kind, has its key in `directory`.
+pub fn of_directory(directory: &str) -> &str {
+    let numbered = read_lock_of(directory).or_else(|| write_lock_of(directory));
+    numbered.unwrap_or(directory)
+}
+
+/// Returns the segment of `name` that makes its keys look like the numbered waiters of another lock, if there is one.
+pub fn reserved_segment(name: &str) -> Option<&str> {
+    name.split('/').find(|it| [READERS, WRITERS].contains(it))
+}
+
+/// Whether `key`, which is attached to `lease`, is a session's holder or waiter of the lock `name`.
+pub fn is_waiter(name: &[u8], key: &[u8], lease: i64) -> bool {
+    let is_numbered = |directory| {
+        str::from_utf8(directory).is_ok_and(|directory| of_directory(directory).as_bytes() == name)
+    };
+    let directory = keys::waiter_directory(key, lease);
+    lease != 0 && directory.is_some_and(|directory| directory == name || is_numbered(directory))
+}
+
+/// Returns the lock's name if `directory` is that of a numbered writer's key, and otherwise all of `directory`.
+///
+/// The state machine finds holders with this, so the result must not change for any input.
+pub fn strip_writer(directory: &[u8]) -> &[u8] {
+    let name = str::from_utf8(directory).ok().and_then(write_lock_of);
+    name.map_or(directory, str::as_bytes)
 }
 
 fn numbered_lock_of<'a>(directory: &'a str, segment: &str) -> Option<&'a str> {
@@ -143,6 +176,22 @@ mod tests {
     }
 
     #[test]
+    fn only_keys_named_after_their_lease_in_the_lock_or_its_numbered_directories_are_waiters() {
+        for key in ["a/1f", "a/+readers/7/1f", "a/+writers/7/1f"] {
+            assert!(is_waiter(b"a", key.as_bytes(), 31), "{key}");
+            assert!(!is_waiter(b"a", key.as_bytes(), 30), "{key}");
+        }
+        for key in [
+            "a/b/1f",
+            "a/+writers/1f",
+            "a/+writers/x/1f",
+            "a/b/+writers/7/1f",
+        ] {
+            assert!(!is_waiter(b"a", key.as_bytes(), 31), "{key}");
+        }
+    }
+
+    #[test]
     fn a_writer_with_a_standby_reader_key_is_one_waiter() {
         let pair = |key, create_revision| KeyValue {
             key,
@@ -161,7 +210,7 @@ mod tests {
     fn the_range_after_the_readers_has_every_exclusive_waiter_and_no_reader() {
         let [_, (start, end)] = exclusive_ranges(b"a");
         let contains = |key: &'static str| (&start..&end).contains(&&Bytes::from(key));
-        for key in ["a/1f", "a/-5", "a/f", "a/state", "a/ö"] {
+        for key in ["a/1f", "a/-5", "a/+writers/2/1f", "a/state", "a/ö"] {
             assert!(contains(key), "{key}");
         }
         for key in ["a/+readers/0/1f", "a/+readers/17/-5", "a", "a0"] {

@@ -83,13 +83,15 @@ impl Position {
             (ancestor(2)?, Rule::Permits(request))
         } else if key.starts_with(CANDIDATES.as_bytes()) {
             (ancestor(1)?, Rule::Candidate)
-        } else if key.starts_with(RESERVED.as_bytes()) && !run_once::is_lock(directory.as_bytes()) {
-            return None;
-        } else if let Some(name) = lock::read_lock_of(directory) {
-            (name, Rule::Shared)
         } else {
-            let name = lock::write_lock_of(directory).unwrap_or(directory);
-            (name, Rule::Exclusive)
+            let name = lock::of_directory(directory);
+            if key.starts_with(RESERVED.as_bytes()) && !run_once::is_lock(name.as_bytes()) {
+                return None;
+            }
+            match lock::read_lock_of(directory) {
+                Some(_) => (name, Rule::Shared),
+                None => (name, Rule::Exclusive),
+            }
         };
         let key = Bytes::copy_from_slice(key);
         Some(Self::new(queue.as_bytes(), key, rule))
@@ -145,7 +147,9 @@ mod tests {
         for position in [
             Position::exclusive(b"a/b", 31),
             Position::numbered("a/b", 31, 3),
+            Position::numbered(&run_once::lock("task"), 31, 3),
             Position::shared("a/b", 31, 3),
+            Position::shared(&run_once::lock("task"), 31, 3),
             Position::candidate("a/b", 7, 31),
             Position::permits(&keys::semaphore("line"), 31, number, request),
         ] {

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use baton_recipes_core::wait_queue::keys;
+use baton_recipes_core::wait_queue::lock;
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
@@ -43,11 +43,10 @@ impl ForeignKeys {
     }
 }
 
-/// Returns the oldest key of a directory, unless it is named after its lease.
+/// Returns the oldest key of a directory, unless it is a session's holder or waiter.
 fn first_if_foreign(state: &State, directory: &KeyRange) -> Option<Bytes> {
     let first = state.first_created(directory)?;
     let name = directory.start().strip_suffix(b"/")?;
     let lease = state.lease_of(first)?;
-    let is_sessions = lease != 0 && keys::waiter(name, lease) == first;
-    (!is_sessions).then(|| Bytes::copy_from_slice(first))
+    (!lock::is_waiter(name, first, lease)).then(|| Bytes::copy_from_slice(first))
 }

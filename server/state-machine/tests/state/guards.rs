@@ -3,7 +3,7 @@
 use baton_proto::etcdserverpb::Compare;
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::log::{AddGuard, Caller, RemoveGuard};
-use baton_state_machine::{ApplyError, Holder};
+use baton_state_machine::{ApplyError, Holder, NUMBERED_WRITERS_LEVEL};
 
 use crate::world::{
     IntoOp, Request, World, bytes, delete, delete_range, grant, if_created, leased, put, revoke,
@@ -153,6 +153,27 @@ fn a_condition_satisfies_a_guard_only_if_it_identifies_the_current_hold() {
     ] {
         assert_eq!(world.rejected_with_holder(other), Some(token));
     }
+}
+
+#[test]
+fn a_numbered_writer_passes_the_guard_from_its_feature_level_on() {
+    let mut world = with_guard();
+    let key = "job/+writers/2/7";
+    let token = world.apply(leased(key, "", 7)).revision;
+    let fenced = when(
+        vec![if_created(key, "", token)],
+        vec![put("state/a", "v").op()],
+        vec![],
+    );
+    world.level = NUMBERED_WRITERS_LEVEL;
+    assert_eq!(
+        world.rejected_with_holder(fenced.clone()),
+        Some(world.token(7))
+    );
+    world.apply(txn([delete("job/7").op(), delete("job/8").op()]));
+    world.apply(fenced.clone()).outcome.unwrap();
+    world.level = NUMBERED_WRITERS_LEVEL - 1;
+    assert_eq!(world.rejected_with_holder(fenced), None);
 }
 
 #[test]

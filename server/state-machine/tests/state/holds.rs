@@ -2,7 +2,7 @@
 
 use baton_proto::log::KeepHistory;
 use baton_proto::log::stored_hold::End;
-use baton_state_machine::Table;
+use baton_state_machine::{NUMBERED_WRITERS_LEVEL, Table};
 
 use crate::world::{IntoOp, World, compact, delete, expire, grant, leased, put, revoke, txn};
 
@@ -51,6 +51,31 @@ fn each_hold_is_recorded_with_its_times_and_end_reason() {
     world.compact_physically();
     assert_eq!(world.reloaded(), world.state);
     assert_eq!(history(&world), expected);
+}
+
+#[test]
+fn a_numbered_writer_is_recorded_under_its_lock_from_its_feature_level_on() {
+    let level = NUMBERED_WRITERS_LEVEL;
+    for (level, lock) in [(level - 1, "job/+writers/2"), (level, "job")] {
+        let mut world = World::new();
+        world.level = level;
+        world.apply(KeepHistory { count: 10 });
+        world.apply(grant(7, 60));
+        for key in ["job/7", "job/+writers/2/7"] {
+            world.apply(leased(key, "", 7));
+        }
+        world.apply(delete("job/7"));
+        world.apply(revoke(7));
+        let holds = world.state.holds_after(0);
+        let holds: Vec<_> = holds.map(|(_, it)| (&it.lock[..], it.end())).collect();
+        assert_eq!(
+            holds,
+            [
+                (&b"job"[..], End::Released),
+                (lock.as_bytes(), End::Revoked)
+            ]
+        );
+    }
 }
 
 #[test]
