@@ -4,7 +4,7 @@ import { h } from "./dom.js"
 import { count, number } from "./format.js"
 import { lines, live, who } from "./live.js"
 import { firstOf, reading } from "./parts.js"
-import { deadlocks, heldBy, remembered, wantedBy } from "./waits.js"
+import { actorOf, awaitedBy, cycles, deadlocks, remembered, retainedBy, sessionOf } from "./waits.js"
 import { label, toPath } from "./bytes.js"
 
 /** Trees that are drawn until more are asked for. */
@@ -22,43 +22,43 @@ const ARC = 22
 /** Characters that fit into a box. */
 const LETTERS = 29
 
-const blocks = session => heldBy(session).some(place => place.line.waiting > 0)
+const blocks = actor => retainedBy(actor).some(place => place.line.waiting > 0)
 
 /** Whom others wait for and who doesn't wait, most waited for first; and one of each ring. */
 const roots = remembered(() => {
     const found = new Map()
     for (const line of lines.values()) {
         if (line.waiting === 0) continue
-        const { session } = line.holder
-        if (wantedBy(session).length === 0) found.set(session, (found.get(session) ?? 0) + line.waiting)
+        const actor = actorOf(line.holder)
+        if (awaitedBy(actor).length === 0) found.set(actor, (found.get(actor) ?? 0) + line.waiting)
     }
-    const rings = deadlocks().map(ring => ring[0].session)
-    return [...rings, ...[...found].sort(([, a], [, b]) => b - a).map(([session]) => session)]
+    const rings = cycles().map(ring => actorOf(ring[0]))
+    return [...rings, ...[...found].sort(([, a], [, b]) => b - a).map(([actor]) => actor)]
 })
 
 const layout = remembered(length => {
     const [boxes, edges, placed] = [[], [], new Map()]
     let row = 0
-    function visit(session, place, depth) {
-        const box = { session, place, depth, row }
+    function visit(actor, place, depth) {
+        const box = { actor, place, depth, row }
         boxes.push(box)
-        placed.set(session, box)
+        placed.set(actor, box)
         let isFirst = true
         const nextRow = () => {
             if (!isFirst) row += 1
             isFirst = false
         }
-        for (const { line } of depth < DEPTH_MAX ? heldBy(session) : []) {
+        for (const { line } of depth < DEPTH_MAX ? retainedBy(actor) : []) {
             const { waiters } = line
             const blocking = waiters
                 .slice(WAITERS)
-                .filter(waiter => blocks(waiter.session))
+                .filter(waiter => blocks(actorOf(waiter)))
                 .slice(0, BLOCKERS)
             const shown = [...waiters.slice(0, WAITERS), ...blocking]
             for (const waiter of shown) {
-                const known = placed.get(waiter.session)
+                const known = placed.get(actorOf(waiter))
                 if (!known) nextRow()
-                edges.push({ from: known ?? visit(waiter.session, waiter, depth + 1), to: box })
+                edges.push({ from: known ?? visit(actorOf(waiter), waiter, depth + 1), to: box })
             }
             if (waiters.length === shown.length) continue
             nextRow()
@@ -68,9 +68,9 @@ const layout = remembered(length => {
         }
         return box
     }
-    for (const session of roots().slice(0, length)) {
-        if (placed.has(session)) continue
-        visit(session, undefined, 0)
+    for (const actor of roots().slice(0, length)) {
+        if (placed.has(actor)) continue
+        visit(actor, undefined, 0)
         row += 1.5
     }
     return { boxes, edges, height: row }
@@ -91,11 +91,7 @@ export function waitsPage() {
 function drawing({ boxes, edges, height }) {
     const columns = 1 + Math.max(...boxes.map(box => box.depth))
     const size = [columns * (WIDTH + GAP_X) - GAP_X + 2, height * (HEIGHT + GAP_Y) + ARC]
-    const ring = new Set(
-        deadlocks()
-            .flat()
-            .map(place => place.session),
-    )
+    const ring = new Set(deadlocks().flat().map(actorOf))
     return h(
         "div",
         { class: "scroll" },
@@ -110,7 +106,7 @@ function drawing({ boxes, edges, height }) {
                 "aria-label": "Who waits for whom",
             },
             edges.map(({ from, to }) => edge(from, to, ring)),
-            boxes.map(box => drawBox(box, ring.has(box.session))),
+            boxes.map(box => drawBox(box, ring.has(box.actor))),
         ),
     )
 }
@@ -120,7 +116,7 @@ const yOf = box => box.row * (HEIGHT + GAP_Y)
 
 function edge(from, to, ring) {
     return h("path", {
-        class: ring.has(from.session) && ring.has(to.session) && "ring",
+        class: ring.has(from.actor) && ring.has(to.actor) && "ring",
         d: pathOf(from, to),
         "aria-hidden": "true",
     })
@@ -138,9 +134,10 @@ function pathOf(from, to) {
 }
 
 function drawBox(box, isInRing) {
-    const { session, place, line, more } = box
+    const { actor, place, line, more } = box
+    const session = actor && sessionOf(actor)
     const text = more ? `${count(more, "other")}` : who(session)
-    const held = more || place ? [] : heldBy(session).filter(place => place.line.waiting > 0)
+    const held = more || place ? [] : retainedBy(actor).filter(place => place.line.waiting > 0)
     const names = held.map(place => label(place.line.name))
     const detail = more
         ? `${more === 1 ? "waits" : "wait"} for ${label(line.name)}`
@@ -151,7 +148,7 @@ function drawBox(box, isInRing) {
     return h(
         "a",
         {
-            key: more ? `more ${line.name}` : session,
+            key: more ? `more ${line.name}` : actor,
             href,
             class: isInRing && "ring",
             transform: `translate(${xOf(box)} ${yOf(box)})`,

@@ -92,7 +92,7 @@ export function leasePage(id) {
                     .map(place =>
                         h(
                             "li",
-                            { key: place.line.name },
+                            { key: `${place.line.name} ${place.who}` },
                             lockLink(place.line.name),
                             place.line.waiting > 0 &&
                                 `: ${count(place.line.waiting, "other")} ${place.line.waiting === 1 ? "waits" : "wait"}`,
@@ -134,7 +134,7 @@ function wait(place) {
     const order = [...place.line.order.values()]
     return h(
         "li",
-        { key: place.line.name },
+        { key: `${place.line.name} ${place.who}` },
         lockLink(place.line.name),
         `: place ${number(order.indexOf(place))} of ${number(place.line.waiting)}. `,
         sessionLink(place.line.holder.session),

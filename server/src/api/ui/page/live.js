@@ -1,8 +1,8 @@
 // Who stands in which line, as it is now: read once, then kept up to date by one watch.
 //
 // A line is a lock, an election, or the idle workers of a queue. Whoever stands in it has the key `<name>/<lease in hex>`, bound
-// to that lease; the oldest key holds. Those who share a lock have `<name>/+readers/<number>/<lease>`. Queues lie under
-// `baton.recipes/queue/`.
+// to that lease; the oldest key holds. Those who share a lock have `<name>/+readers/<number>/<lease>`, and the further
+// exclusive holds of a client-renewed session have `<name>/+writers/<number>/<lease>`. Queues lie under `baton.recipes/queue/`.
 
 import { call, stream } from "./api.js"
 import { label } from "./bytes.js"
@@ -23,7 +23,9 @@ const HIDDEN_TIMEOUT = 60_000
 
 const OURS = "baton.recipes/"
 const SESSIONS = `${OURS}sessions/`
-const READER = /^([^]+)\/\+readers\/(\d+)$/
+const NUMBERED = /^([^]+)\/\+(readers|writers)\/(\d+)$/
+/** The keys of a client-renewed session: its watermark, the record of each hold, and the link from a hold to its child. */
+const SESSION_KEY = /^baton\.recipes\/lanes\/([^/]+)\/(ended|holds\/[0-9a-f]+|links\/[0-9a-f]+-[0-9a-f]+)$/
 const QUEUE = /^baton\.recipes\/queue\/([^/]+)\/(job|claim|line)\/([^]+)$/
 
 /** What is known, and how it came about. `version` grows with each change of lines and labels. */
@@ -36,6 +38,8 @@ export const queues = new Map()
 const labels = new Map()
 /** Where sessions stand, by their leases. */
 const places = new Map()
+/** The create revisions of client-renewed sessions' keys, by lease and then by the name below the lease. */
+export const sessionKeys = new Map()
 
 /** Counts changes of lines: one that is gone and comes again doesn't look like the old one. */
 let changes = 0
@@ -118,8 +122,8 @@ function placeOf(key, lease) {
     const session = key.slice(slash + 1)
     const isPlace = slash > 0 && !key.startsWith(OURS) && (lease === undefined || session === lease)
     if (!isPlace) return undefined
-    const [, name, number] = READER.exec(key.slice(0, slash)) ?? []
-    if (name) return { name, who: `${session} ${number}`, isReader: true }
+    const [, name, mode, number] = NUMBERED.exec(key.slice(0, slash)) ?? []
+    if (name) return { name, who: `${session} ${mode} ${number}`, isReader: mode === "readers" }
     return { name: key.slice(0, slash), who: session, isReader: false }
 }
 
@@ -134,6 +138,12 @@ function put(pair, key, isNews) {
     const lease = pair.lease && hex(pair.lease)
     if (key.startsWith(SESSIONS) && lease && pair.value) {
         labels.set(lease, label(atob(pair.value)))
+        live.version += 1
+    }
+    const [, owner, name] = SESSION_KEY.exec(key) ?? []
+    if (owner && owner === lease && !sessionKeys.get(lease)?.has(name)) {
+        if (!sessionKeys.has(lease)) sessionKeys.set(lease, new Map())
+        sessionKeys.get(lease).set(name, Number(pair.create_revision))
         live.version += 1
     }
     const place = placeOf(key, lease ?? null)
@@ -160,6 +170,11 @@ function put(pair, key, isNews) {
 
 function remove(key) {
     if (key.startsWith(SESSIONS)) labels.delete(key.slice(SESSIONS.length))
+    const [, owner, name] = SESSION_KEY.exec(key) ?? []
+    if (sessionKeys.get(owner)?.delete(name)) {
+        if (sessionKeys.get(owner).size === 0) sessionKeys.delete(owner)
+        live.version += 1
+    }
     const place = placeOf(key)
     const line = place && lineOf(place, false)
     const entry = line?.places.get(place.who)
@@ -262,7 +277,7 @@ export function follow() {
     }
 
     function clear() {
-        for (const map of [lines, queues, labels, places, deleted]) map.clear()
+        for (const map of [lines, queues, labels, places, sessionKeys, deleted]) map.clear()
         for (const key of versions.keys()) count(key)
         Object.assign(live, { read: 0, left: 0, version: live.version + 1 })
     }

@@ -22,7 +22,7 @@ import {
 import { changed, read } from "./reads.js"
 import { mayWrite } from "./rights.js"
 import { semaphoreList } from "./semaphores.js"
-import { chain, deadlocks, match, remembered } from "./waits.js"
+import { actorOf, chain, deadlocks, isDeadlock, match, remembered } from "./waits.js"
 
 let filter = ""
 let order = "name"
@@ -163,8 +163,7 @@ const isReader = (pair, name) => /^\+readers\/\d+\/[^/]+$/.test(atob(pair.key).s
 
 const isPlaceOf = (pair, name) =>
     Boolean(pair.lease) &&
-    (atob(pair.key) === `${name}/${hex(pair.lease)}` ||
-        (isReader(pair, name) && atob(pair.key).endsWith(`/${hex(pair.lease)}`)))
+    atob(pair.key).slice(name.length + 1).replace(/^\+(readers|writers)\/\d+\//, "") === hex(pair.lease)
 
 const valueOf = pair => pair?.value && label(atob(pair.value)).slice(0, 200)
 
@@ -253,7 +252,7 @@ function explain(name, line, [first, second], holders, waiting) {
         next && ["; next is ", sessionLink(next)],
         ".",
     )
-    return [holds, lateness(session, next), steps(session)]
+    return [holds, lateness(session, next), steps(actorOf({ session, token: Number(first.create_revision) }))]
 }
 
 function lateness(session, next) {
@@ -266,11 +265,10 @@ function lateness(session, next) {
     )
 }
 
-function steps(session) {
-    const found = chain(session)
+function steps(actor) {
+    const { places: found, isCycle } = chain(actor)
     if (found.length === 0) return undefined
-    const last = found.at(-1).line.holder.session
-    const isRing = last === session || found.some(place => place.session === last)
+    const isRing = isCycle && isDeadlock(found)
     return [
         h("p", null, "The holder itself waits:"),
         h(
