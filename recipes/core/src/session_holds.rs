@@ -3,6 +3,7 @@
 //! ```text
 //! baton.recipes/lanes/<lease>/ended                  the highest ID of a hold that has ended
 //! baton.recipes/lanes/<lease>/holds/<id>             a `HoldRecord`, created together with the hold's keys
+//! baton.recipes/lanes/<lease>/links/<parent>-<id>    created together with a hold that has a parent
 //! baton.recipes/lanes/<lease>/registrations/<key>    rewritten by each hold that registers <key>
 //! ```
 //!
@@ -11,6 +12,9 @@
 //! A record stays until the client ends its hold, even if another client deletes the hold's keys. A retry therefore finds the
 //! record, and cannot acquire again. After that, `ended` rejects an acquisition that was delayed in the network, which would
 //! otherwise hold the resource for as long as the session lives.
+//!
+//! Links let deadlock detection find a hold's children by key prefix, and its parent by create revision, without reading all
+//! records of the session.
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
@@ -20,8 +24,9 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::txn::{delete, get, if_created, if_modified, nested, put, response, when};
-use crate::wait_queue::keys;
+use crate::txn::{delete, get, if_attached, if_created, if_modified, nested, put, response, when};
+use crate::wait_queue::lock::MULTI_LOCK_MAX;
+use crate::wait_queue::{Position, keys};
 
 /// Maximum size of a session's label.
 pub const LABEL_BYTES_MAX: usize = 1024;
@@ -39,6 +44,29 @@ pub fn records(lease: i64) -> String {
 /// Returns the key of a hold's record.
 pub fn record_key(lease: i64, id: u64) -> Bytes {
     format!("{}/{}", records(lease), sortable(id)).into()
+}
+
+/// Returns the directory of a session's links.
+pub fn links(lease: i64) -> String {
+    format!("{}/links", keys::lanes(lease))
+}
+
+/// Returns the prefix of the links from a hold to its children.
+pub fn links_from(lease: i64, parent: u64) -> Bytes {
+    format!("{}/{}-", links(lease), sortable(parent)).into()
+}
+
+/// Returns the key that links a hold to its parent, if it has one.
+fn link_key(lease: i64, id: u64, record: &HoldRecord) -> Option<Bytes> {
+    let key = |parent| [&links_from(lease, parent), sortable(id).as_bytes()].concat();
+    (record.parent != 0).then(|| key(record.parent).into())
+}
+
+/// Returns the hold's ID in the key of a record, or the parent's ID in the key of a link.
+pub fn leading_id(key: &[u8]) -> Option<u64> {
+    let (_, name) = keys::split_last(key)?;
+    let digits = name.split(|byte| *byte == b'-').next()?;
+    u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
 /// Returns the key whose mod revision is the fencing token of the session's latest registration of `key`.
@@ -91,12 +119,18 @@ pub struct StoredHold {
 impl StoredHold {
     /// Parses a record. Returns `None` for any other key, such as one that a client has written there itself.
     pub fn parse(pair: &KeyValue) -> Option<Self> {
-        let (_, digits) = keys::split_last(&pair.key)?;
-        let id = u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
+        let (lease, id) = (pair.lease, leading_id(&pair.key)?);
         let record = HoldRecord::decode(pair.value.clone()).ok()?;
-        let is_valid = !record.keys.is_empty() && pair.key == record_key(pair.lease, id);
-        is_valid.then_some(Self {
-            lease: pair.lease,
+        let has_valid_keys = match (record.kind(), &record.keys[..]) {
+            (Kind::Instance | Kind::Member, [key]) => !key.is_empty(),
+            (Kind::Instance | Kind::Member, _) => false,
+            (Kind::Lock | Kind::Election, keys) => {
+                (1..=MULTI_LOCK_MAX).contains(&keys.len())
+                    && keys.iter().all(|key| Position::parse(key, lease).is_some())
+            }
+        };
+        (has_valid_keys && pair.key == record_key(lease, id)).then_some(Self {
+            lease,
             id,
             token: pair.create_revision,
             record,
@@ -109,6 +143,19 @@ impl StoredHold {
         self.record.keys.first().filter(|_| is_registration)
     }
 
+    /// Returns the transaction that frees the resource but keeps the record, which makes the hold a lost one. Unlike [`end`], it
+    /// has no put, so a full store accepts it.
+    pub fn abandon(&self) -> TxnRequest {
+        let record = record_key(self.lease, self.id);
+        when(vec![if_created(&record, self.token)], self.delete_keys())
+    }
+
+    /// Whether a successful [`end`] or [`abandon`](Self::abandon) found that a key of the hold was already gone.
+    pub fn was_lost(&self, txn: &TxnResponse) -> bool {
+        let mut deletions = (0..self.record.keys.len()).filter_map(|at| response::nested(txn, at));
+        deletions.any(|deletion| !deletion.succeeded)
+    }
+
     /// Returns one nested transaction for each key, which deletes the key if it still belongs to this hold.
     fn delete_keys(&self) -> Vec<RequestOp> {
         let Some(key) = self.registered_key() else {
@@ -117,13 +164,7 @@ impl StoredHold {
         };
         let registration = registration_key(self.lease, key);
         let is_latest = if_modified(&registration, self.token);
-        let is_attached = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Lease.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::Lease(self.lease)),
-            ..Compare::default()
-        };
+        let is_attached = if_attached(key, self.lease);
         let forget = || delete(&registration);
         vec![nested(TxnRequest {
             compare: vec![is_latest.clone(), is_attached],
@@ -191,9 +232,11 @@ impl Entry {
             }),
             None => store(false),
         };
+        let link = link_key(lease, id, &self.record).map(|key| put(&key, Bytes::new(), lease));
+        let writes = [store].into_iter().chain(link).chain(self.writes.clone());
         let create = TxnRequest {
             compare: self.conditions.clone(),
-            success: [store].into_iter().chain(self.writes.clone()).collect(),
+            success: writes.collect(),
             failure: Vec::from_iter(self.is_last.then(|| set_ended(lease, id))),
         };
         TxnRequest {
@@ -233,18 +276,12 @@ impl Entry {
 pub fn end(lease: i64, id: u64, record: Option<&KeyValue>) -> TxnRequest {
     let key = record_key(lease, id);
     let hold = record.and_then(StoredHold::parse);
-    let mut ops = vec![nested(when(
-        vec![if_unused(lease, id)],
-        vec![set_ended(lease, id)],
-    ))];
-    ops.extend(hold.iter().flat_map(StoredHold::delete_keys));
+    let mut ops = Vec::from_iter(hold.iter().flat_map(StoredHold::delete_keys));
+    let link = hold.and_then(|hold| link_key(lease, id, &hold.record));
+    ops.extend(link.iter().map(delete));
     ops.extend(record.map(|_| delete(&key)));
+    let retire = when(vec![if_unused(lease, id)], vec![set_ended(lease, id)]);
+    ops.push(nested(retire));
     let created = record.map_or(0, |record| record.create_revision);
     when(vec![if_created(&key, created)], ops)
-}
-
-/// Whether a successful [`end`] found that a key of the hold was already gone.
-pub fn was_lost(txn: &TxnResponse) -> bool {
-    let mut deletions = (1..txn.responses.len()).filter_map(|at| response::nested(txn, at));
-    deletions.any(|deletion| !deletion.succeeded)
 }

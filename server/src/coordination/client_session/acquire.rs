@@ -9,16 +9,17 @@ use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{Entered, Entry, StoredHold, registration_key};
 use baton_recipes_core::txn::{if_created, if_modified, put};
 use baton_recipes_core::wait_queue::semaphore::{Request, init_limit};
-use baton_recipes_core::wait_queue::{Position, Rule};
+use baton_recipes_core::wait_queue::{Position, Rule, lock};
 use bytes::Bytes;
 
 use super::status::Tracked;
 use super::{check_id, check_session};
-use crate::coordination::Coordinator;
+use crate::base::chaos::{Mutant, planted};
 use crate::coordination::acquire::Waiting;
 use crate::coordination::hold::Target;
 use crate::coordination::presence::Presence;
 use crate::coordination::wait_queue::{WaitError, if_free};
+use crate::coordination::{Coordinator, shards};
 use crate::core::admission::txn_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -59,6 +60,24 @@ pub(crate) async fn acquire(
     Ok(status)
 }
 
+/// Rejects the name of a lock or election whose keys would be read back as the numbered waiters of another lock.
+fn check_names(target: &Target) -> Result<(), RpcError> {
+    let names = match target {
+        Target::Locks { names, .. } => &names[..],
+        Target::Leadership { name, .. } => std::slice::from_ref(name),
+        _ => &[],
+    };
+    for name in names {
+        if let Some(segment) = lock::reserved_segment(name) {
+            let why = format!(
+                "name {name:?} must not contain the segment {segment:?}, which is reserved for the keys of waiters: choose another name"
+            );
+            return Err(RpcError::InvalidSessionRequest(why.into()));
+        }
+    }
+    Ok(())
+}
+
 impl<'a> Acquisition<'a> {
     fn parse(
         coordinator: &'a Coordinator,
@@ -75,9 +94,25 @@ impl<'a> Acquisition<'a> {
                 request.parent
             )));
         }
-        let what = request.what.ok_or_else(|| {
-            invalid("set one of `lock`, `election`, `semaphore`, `service` and `group`".into())
+        let what = request.what.clone().ok_or_else(|| {
+            invalid(
+                "set one of `lock`, `election`, `semaphore`, `service`, `group` and `shard_group`"
+                    .into(),
+            )
         })?;
+        let call = |target, value| Self {
+            coordinator,
+            caller,
+            lease,
+            id,
+            parent: request.parent,
+            no_wait: request.no_wait,
+            target,
+            value,
+        };
+        if request.worker.is_some() && !matches!(what, Of::ShardGroup(_)) {
+            return Err(invalid("`worker` applies only to a `shard_group`".into()));
+        }
         let mut hold = pb::HoldRequest {
             what: Some(match what {
                 Of::Lock(name) => What::Lock(name),
@@ -85,6 +120,10 @@ impl<'a> Acquisition<'a> {
                 Of::Semaphore(name) => What::Semaphore(name),
                 Of::Service(name) => What::Service(name),
                 Of::Group(name) => What::Group(name),
+                Of::ShardGroup(name) => {
+                    let worker = shards::worker::admit(coordinator, caller, &name, &request)?;
+                    return Ok(call(Target::Presence(worker), Bytes::new()));
+                }
             }),
             value: request.value,
             read: request.read,
@@ -95,16 +134,9 @@ impl<'a> Acquisition<'a> {
             member: request.member,
             ..pb::HoldRequest::default()
         };
-        Ok(Self {
-            coordinator,
-            caller,
-            lease,
-            id,
-            parent: request.parent,
-            no_wait: request.no_wait,
-            target: Target::parse(&mut hold)?,
-            value: hold.value.into(),
-        })
+        let target = Target::parse(&mut hold)?;
+        check_names(&target)?;
+        Ok(call(target, hold.value.into()))
     }
 
     /// Creates the hold, or finds that an earlier call has. Also returns whether the hold is new.
@@ -116,7 +148,12 @@ impl<'a> Acquisition<'a> {
                 Target::Presence(presence) => Box::pin(self.registration(presence)).await?,
                 _ => self.waiter(conflicts).await?,
             };
-            let (txn, is_last) = (entry.txn(lease, id), entry.is_last);
+            let (mut txn, is_last) = (entry.txn(lease, id), entry.is_last);
+            if planted(Mutant::RetryAcquires) {
+                txn.compare.remove(0);
+            } else if planted(Mutant::WatermarkIgnored) {
+                txn.compare.truncate(1);
+            }
             let (rpc, cost) = (&self.coordinator.rpc, txn_cost(&txn));
             let written = rpc.write_planned(self.caller, txn, Priority::Acquire, cost);
             let committed = written.await?;

@@ -13,10 +13,12 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX};
+use baton_state_machine::Access;
 
 use super::Coordinator;
-use super::session::Session;
-use crate::base::feature_level::{self, WITH_SESSIONS};
+use super::session::{Session, safe_after_renewal};
+use crate::base::chaos::{Mutant, planted};
+use crate::base::feature_level::WITH_SESSIONS;
 use crate::core::admission::txn_cost;
 use crate::rpc::error::RpcError;
 
@@ -36,7 +38,7 @@ pub(crate) async fn open(
         return Err(RpcError::InvalidSessionRequest(why.into()));
     }
     let core = coordinator.core();
-    let is_supported = || feature_level::of_cluster(&core.state().read()) >= WITH_SESSIONS;
+    let is_supported = || coordinator.has_level(WITH_SESSIONS);
     if !is_supported() {
         // This member may lag.
         core.read_barrier().await?;
@@ -60,7 +62,7 @@ pub(crate) async fn open(
     Ok(pb::OpenSessionResponse {
         session: session.lease,
         ttl_ms: millis(session.ttl),
-        safe_ms: millis(session.safe_after_renewal()),
+        safe_ms: millis(safe_after_renewal(session.ttl)),
     })
 }
 
@@ -70,9 +72,13 @@ pub(crate) async fn renew(
     caller: &Caller,
     request: pb::RenewSessionRequest,
 ) -> Result<pb::RenewSessionResponse, RpcError> {
-    let session = Session::open(coordinator, caller, check_session(request.session)?, 0).await?;
+    let (rpc, lease) = (&coordinator.rpc, check_session(request.session)?);
+    rpc.check_lease(caller, Access::Write, lease)?;
+    if !planted(Mutant::RenewalSkipped) && rpc.renew_in_batch(lease).await? == 0 {
+        return Err(RpcError::LeaseNotFound);
+    }
     Ok(pb::RenewSessionResponse {
-        safe_ms: millis(session.safe_after_renewal()),
+        safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
     })
 }
 
@@ -90,7 +96,7 @@ pub(crate) async fn close(
     }
 }
 
-fn check_session(session: i64) -> Result<i64, RpcError> {
+pub(super) fn check_session(session: i64) -> Result<i64, RpcError> {
     match session {
         0 => Err(RpcError::InvalidSessionRequest(
             "`session` is required: pass the ID that OpenSession returned".into(),
@@ -108,6 +114,6 @@ fn check_id(id: u64) -> Result<u64, RpcError> {
     }
 }
 
-fn millis(duration: std::time::Duration) -> u32 {
+pub(super) fn millis(duration: std::time::Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

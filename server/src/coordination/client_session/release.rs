@@ -1,7 +1,9 @@
 //! The ReleaseHold RPC.
 
+use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use baton_proto::v1::hold_status::State;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, StoredHold, ended_key, record_key};
 use baton_recipes_core::txn::delete;
@@ -9,6 +11,7 @@ use bytes::Bytes;
 
 use super::status::{Tracked, session_expired};
 use super::{check_id, check_session};
+use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -26,19 +29,34 @@ pub(crate) async fn release(
         let record = scan::pair(core, &record_key(lease, id)).await?;
         let hold = record.as_ref().and_then(StoredHold::parse);
         let hold = hold.map(|hold| Tracked::new(coordinator, hold));
-        let mut txn = session_holds::end(lease, id, record.as_ref());
-        if let Some(hold) = &hold {
-            let answered = answered_requests(coordinator, caller, hold);
+        let answered = match &hold {
+            Some(hold) => answered_requests(coordinator, caller, hold).await?,
+            None => Vec::new(),
+        };
+        let write = |mut txn: TxnRequest| {
             txn.success.extend(answered.iter().map(delete));
-        }
-        let rpc = &coordinator.rpc;
-        let committed = rpc.write_planned(caller, txn, Priority::Release, 0).await?;
+            if hold.is_none() && planted(Mutant::EarlyReleaseIgnored) {
+                txn.success.clear();
+            }
+            coordinator
+                .rpc
+                .write_planned(caller, txn, Priority::Release, 0)
+        };
+        let ended = write(session_holds::end(lease, id, record.as_ref())).await;
+        let committed = match (ended, &hold) {
+            // Retiring the ID takes a put. The record also keeps the ID from being used again, and ends with the session.
+            (Err(RpcError::NoSpace), Some(hold)) => Box::pin(write(hold.stored.abandon())).await?,
+            (ended, _) => ended?,
+        };
         if !committed.response.succeeded {
             continue;
         }
         let is_open = || core.state().read().lease_of(&ended_key(lease)).is_some();
         let lost = match hold {
-            Some(hold) => session_holds::was_lost(&committed.response).then(|| hold.loss()),
+            Some(hold) => hold
+                .stored
+                .was_lost(&committed.response)
+                .then(|| hold.loss()),
             None => (!is_open()).then(session_expired),
         };
         return Ok(pb::ReleaseHoldResponse { lost });
@@ -46,11 +64,20 @@ pub(crate) async fn release(
 }
 
 /// Returns the release requests for a hold that is ending. They name only the session, so they would reach its next hold, too.
-fn answered_requests(coordinator: &Coordinator, caller: &Caller, hold: &Tracked<'_>) -> Vec<Bytes> {
-    let state = coordinator.core().state().read();
+async fn answered_requests(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    hold: &Tracked<'_>,
+) -> Result<Vec<Bytes>, RpcError> {
     let mut keys = hold.release_request_keys();
     keys.retain(|key| {
-        state.create_revision(key).is_some() && state.may_write(Some(caller), key).is_ok()
+        let state = coordinator.core().state().read();
+        let is_newer = state.mod_revision(key) > Some(hold.stored.token);
+        is_newer && state.may_write(Some(caller), key).is_ok()
     });
-    keys
+    // Only holders are asked, so a waiter that gives up must leave the request to the session's holder.
+    if !keys.is_empty() && Box::pin(hold.status()).await?.state() == State::Waiting {
+        keys.clear();
+    }
+    Ok(keys)
 }

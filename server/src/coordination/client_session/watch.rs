@@ -20,9 +20,11 @@ use tokio::time::{Instant, sleep_until};
 
 use super::check_session;
 use super::status::Tracked;
+use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::coordination::events::Events;
 use crate::coordination::session::RENEWALS_PER_TTL;
+use crate::coordination::wait_queue::keys_under;
 use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -65,6 +67,15 @@ pub(crate) async fn watch(
         |state: &State| state.may_touch_lease(Some(&watch.caller), Access::Write, lease);
     core_thread::leave_if_many_keys(core.state(), lease).await;
     may_renew(&core.state().read())?;
+    if planted(Mutant::StreamReleases) {
+        let (coordinator, caller) = (coordinator.clone(), caller.clone());
+        let responses = responses.clone();
+        tokio::spawn(core_thread::pausable(async move {
+            responses.closed().await;
+            let request = pb::CloseSessionRequest { session: lease };
+            super::close(&coordinator, &caller, request).await
+        }));
+    }
     let keepalive = (ttl / RENEWALS_PER_TTL).min(KEEPALIVE_INTERVAL);
     let (holds, events) = watch.existing_holds().await?;
     tokio::select! {
@@ -76,13 +87,6 @@ pub(crate) async fn watch(
     }
 }
 
-/// Returns the keys of a lease that start with `prefix`.
-fn keys_under<'a>(state: &'a State, lease: i64, prefix: &Bytes) -> impl Iterator<Item = &'a Bytes> {
-    let keys = state.lease(lease).into_iter();
-    let keys = keys.flat_map(move |lease| lease.keys.range(prefix.clone()..));
-    keys.take_while(move |key| key.starts_with(prefix))
-}
-
 impl<'a> Watch<'a> {
     /// Reports the holds that exist now. Returns them with their status, and the later changes of the session's records.
     async fn existing_holds(
@@ -92,7 +96,7 @@ impl<'a> Watch<'a> {
         let records = Bytes::from(prefix(&records(self.lease)));
         let (keys, revision): (Vec<_>, _) = {
             let state = core.state().read();
-            let keys = keys_under(&state, self.lease, &records);
+            let keys = keys_under(&state, self.lease, records.clone());
             (keys.cloned().collect(), state.revision())
         };
         let events = Events::after(core, &records, revision)?;
@@ -225,7 +229,7 @@ impl<'a> Watch<'a> {
             })
         };
         let queues = Bytes::from_static(job_queue::PREFIX.as_bytes());
-        let keys = keys_under(&state, self.lease, &queues);
+        let keys = keys_under(&state, self.lease, queues);
         pb::Claims {
             jobs: keys.filter_map(claim).collect(),
             revision: state.revision(),

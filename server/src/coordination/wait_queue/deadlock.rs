@@ -1,4 +1,4 @@
-//! Deadlock detection: reads the [wait-for graph](super::wait_graph) around a session from the state.
+//! Deadlock detection: reads the [wait-for graph](super::wait_graph) around an actor from the state.
 //!
 //! Each waiter searches after it has joined, and ignores younger keys. If several waiters close a cycle concurrently, only the
 //! last of them finds it.
@@ -17,17 +17,19 @@ use bytes::Bytes;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::WaitQueues;
+use super::actor::Actor;
 use super::position::{blocker, keys_of, queue_of, readers_of, successors};
 use super::wait_graph::{EXCLUSIVE, Entry, Graph, Queue, Wait};
 use super::waiter::{WaitError, Waiter};
 use crate::base::core_thread;
 use crate::base::log_throttle::LogThrottle;
+use crate::core::Core;
 
 /// Maximum number of keys that one search visits, which bounds its memory.
 const VISITED_MAX: usize = 1_000_000;
 /// Number of keys that a search visits before it lets other tasks run.
 const STEP: usize = 512;
-/// Maximum number of keys of other sessions that [`may_close_cycle`] visits.
+/// Maximum number of keys of other actors that [`may_close_cycle`] visits.
 const PRECHECK_MAX: usize = 128;
 
 /// State that all searches of a member share.
@@ -45,11 +47,11 @@ struct Search<'a> {
     until: i64,
     /// By key prefix.
     queues: BTreeMap<Bytes, Queue>,
-    /// Sessions whose keys have been or will be visited.
-    seen: BTreeSet<i64>,
-    next: Vec<i64>,
-    /// Pairs of a session and the session of one of its nested commands.
-    nested: Vec<(i64, i64)>,
+    /// Actors whose keys have been or will be visited.
+    seen: BTreeSet<Actor>,
+    next: Vec<Actor>,
+    /// Pairs of a session and the session of one of its nested commands, or of a hold and one of its children.
+    nested: Vec<(Actor, Actor)>,
     visited: usize,
     large: Option<MutexGuard<'a, ()>>,
 }
@@ -61,20 +63,21 @@ enum Interrupt {
 }
 
 impl Search<'_> {
-    /// Reads every queue in which a reachable session may be blocked. The first session also waits at the positions in `tried`.
-    async fn run(&mut self, sessions: &[i64], tried: &[Position]) -> Result<(), Interrupt> {
-        let state = self.wait_queues.core.state();
-        self.seen.extend(sessions);
+    /// Reads every queue in which a reachable actor may be blocked. The first actor also waits at the positions in `tried`.
+    async fn run(&mut self, actors: &[Actor], tried: &[Position]) -> Result<(), Interrupt> {
+        let core = &self.wait_queues.core;
+        let state = core.state();
+        self.seen.extend(actors);
         self.next.extend(&self.seen);
         for position in tried {
-            self.wait_outside(position, sessions[0]).await?;
+            self.wait_outside(position, actors[0]).await?;
         }
-        while let Some(session) = self.next.pop() {
-            self.read_nested(session).await?;
-            let keys: Vec<Bytes> = keys_of(&state.read(), session).cloned().collect();
-            for key in keys {
+        while let Some(actor) = self.next.pop() {
+            self.read_nested(actor).await?;
+            let keys = actor.keys(core, usize::MAX).await;
+            for key in keys.map_err(Interrupt::Failed)? {
                 self.step().await?;
-                let Some(position) = Position::parse(&key, session) else {
+                let Some(position) = Position::parse(&key, actor.session) else {
                     continue;
                 };
                 if self.queues.contains_key(&position.queue.0)
@@ -83,7 +86,7 @@ impl Search<'_> {
                     continue;
                 }
                 match position.rule {
-                    Rule::Candidate => self.wait_outside(&position, session).await?,
+                    Rule::Candidate => self.wait_outside(&position, actor).await?,
                     _ => self.read_queue(&position).await?,
                 }
             }
@@ -91,18 +94,22 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Adds the nested commands that `session` waits for.
-    async fn read_nested(&mut self, session: i64) -> Result<(), Interrupt> {
-        let state = self.wait_queues.core.state();
-        let records = KeyRange::directory(nested_directory(session).as_bytes());
-        let descendants: Vec<i64> = {
-            let state = state.read();
-            let records = state.by_directory(&records).take(VISITED_MAX);
-            records.filter_map(descendant).collect()
+    /// Adds the nested commands or the children that `actor` waits for.
+    async fn read_nested(&mut self, actor: Actor) -> Result<(), Interrupt> {
+        let descendants: Vec<Actor> = {
+            let state = self.wait_queues.core.state().read();
+            match actor.token {
+                Some(_) => actor.children(&state).take(VISITED_MAX).collect(),
+                None => {
+                    let records = KeyRange::directory(nested_directory(actor.session).as_bytes());
+                    let records = state.by_directory(&records).take(VISITED_MAX);
+                    records.filter_map(descendant).map(Actor::lease).collect()
+                }
+            }
         };
         for descendant in descendants {
             self.step().await?;
-            self.nested.push((session, descendant));
+            self.nested.push((actor, descendant));
             if self.seen.insert(descendant) {
                 self.next.push(descendant);
             }
@@ -130,7 +137,7 @@ impl Search<'_> {
     }
 
     /// Adds a candidate or a try, which waits for a queue without having a key in it.
-    async fn wait_outside(&mut self, position: &Position, session: i64) -> Result<(), Interrupt> {
+    async fn wait_outside(&mut self, position: &Position, actor: Actor) -> Result<(), Interrupt> {
         let wanted = position.leader().unwrap_or_else(|| position.clone());
         self.read_queue(&wanted).await?;
         let weight = match wanted.rule {
@@ -141,7 +148,7 @@ impl Search<'_> {
         if let Some(queue) = self.queues.get_mut(&wanted.queue.0) {
             queue.entries.push(Entry {
                 created: None,
-                session,
+                actor,
                 weight,
                 waiter: Some(position.key.clone()),
             });
@@ -179,12 +186,13 @@ impl Search<'_> {
             };
             let waiter = Position::parse(&key, session).filter(|it| it.queue == position.queue);
             let has_other_keys = waiter.is_none() || keys_of(&state, session).nth(1).is_some();
-            if has_other_keys && self.seen.insert(session) {
-                self.next.push(session);
+            let actor = Actor::of(&state, session, created);
+            if has_other_keys && self.seen.insert(actor) {
+                self.next.push(actor);
             }
             entries.push(Entry {
                 created: Some(created),
-                session,
+                actor,
                 weight: match limit {
                     Some(_) => permits_of(&key),
                     None if readers.contains(&key) => 1,
@@ -219,8 +227,8 @@ fn may_be_blocked(state: &State, position: &Position, until: i64) -> bool {
     }
 }
 
-/// Returns the sessions that the key of `position` may block.
-fn sessions_behind(state: &State, position: &Position) -> Vec<i64> {
+/// Returns the actors that the key of `position` may block.
+fn actors_behind(state: &State, position: &Position) -> Vec<Actor> {
     let blocks_successors = match position.rule {
         Rule::Candidate => return Vec::new(),
         Rule::Shared => {
@@ -231,12 +239,13 @@ fn sessions_behind(state: &State, position: &Position) -> Vec<i64> {
         _ => true,
     };
     let queued = blocks_successors.then(|| successors(state, position));
-    let queued = queued.into_iter().flatten().map(|(_, session)| session);
+    let queued = queued.into_iter().flatten().map(|(key, _)| key);
     // Candidates with a priority are not in the leader's queue.
     let outside = KeyRange::directory(candidates(&position.name()).as_bytes());
-    let outside = state.by_directory(&outside);
-    let outside = outside.filter_map(|key| state.lease_of(key));
-    queued.chain(outside).take(PRECHECK_MAX + 1).collect()
+    let keys = queued
+        .chain(state.by_directory(&outside))
+        .take(PRECHECK_MAX + 1);
+    keys.filter_map(|key| Actor::of_key(state, key)).collect()
 }
 
 /// Whether a lock whose name encloses that of `position` has a newer key: a key of `a/b` also blocks the waiters of `a`.
@@ -253,56 +262,69 @@ fn may_block_enclosing_lock(state: &State, position: &Position) -> bool {
     };
     let names = std::iter::successors(Some(position.directory()), |name| Some(split_last(name)?.0));
     let mut enclosing = names.skip(1);
-    enclosing.any(|name| has_newer_key(name) || has_newer_key(&lock::readers(name)))
+    enclosing.any(|name| {
+        has_newer_key(name)
+            || has_newer_key(&lock::readers(name))
+            || has_newer_key(&lock::writers(name))
+    })
 }
 
-/// Whether a session that waits for `origin`, directly or not, may be ahead of `newest`. Waiters that joined behind `newest` run
+/// Whether an actor that waits for `origin`, directly or not, may be ahead of `newest`. Waiters that joined behind `newest` run
 /// their own search, and so do nested commands.
 ///
 /// This walks the graph backwards, which usually ends at once, whereas the search visits the whole queue of `newest`.
-fn may_close_cycle(state: &State, origin: i64, newest: &Waiter) -> bool {
-    let (mut seen, mut next) = (BTreeSet::new(), Vec::new());
+async fn may_close_cycle(core: &Core, origin: Actor, newest: &Waiter) -> Result<bool, WaitError> {
+    let (mut seen, mut next) = (BTreeSet::from([origin]), vec![origin]);
     let mut visited = 0;
-    let mut current = Some(origin);
-    while let Some(session) = current {
-        for key in keys_of(state, session).filter(|key| !newest.keys().any(|own| own == *key)) {
-            visited += usize::from(session != origin);
-            if let Some(position) = Position::parse(key, session) {
+    while let Some(actor) = next.pop() {
+        let keys = match (actor == origin, actor.token) {
+            // A new hold has only the keys of `newest`.
+            (true, Some(_)) => Vec::new(),
+            (true, None) => actor.keys(core, usize::MAX).await?,
+            (false, _) => actor.keys(core, PRECHECK_MAX + 1).await?,
+        };
+        let state = core.state().read();
+        next.extend(actor.parent(&state).filter(|parent| seen.insert(*parent)));
+        for key in keys
+            .iter()
+            .filter(|key| !newest.keys().any(|own| own == *key))
+        {
+            visited += usize::from(actor != origin);
+            if let Some(position) = Position::parse(key, actor.session) {
                 let is_wanted = |own: &Position| {
                     let leader = own.leader();
                     queue_of(leader.as_ref().unwrap_or(own)).contains(key)
                 };
-                let behind = sessions_behind(state, &position);
+                let behind = actors_behind(&state, &position);
                 if newest.positions.iter().any(is_wanted)
                     || behind.contains(&origin)
-                    || may_block_enclosing_lock(state, &position)
+                    || may_block_enclosing_lock(&state, &position)
                 {
-                    return true;
+                    return Ok(true);
                 }
                 visited += behind.len();
                 next.extend(behind.into_iter().filter(|other| seen.insert(*other)));
             }
             if visited > PRECHECK_MAX {
-                return true;
+                return Ok(true);
             }
         }
-        current = next.pop();
     }
-    false
+    Ok(false)
 }
 
 impl WaitQueues {
     /// Returns the cycle that `session` closes by waiting with `waiter`, starting at that session.
     ///
     /// # Errors
-    /// A semaphore's limit cannot be read.
+    /// A semaphore's limit or a hold's record cannot be read.
     pub async fn cycle(
         &self,
         waiter: &Waiter,
         session: i64,
     ) -> Result<Option<Vec<Wait>>, WaitError> {
-        core_thread::leave_if_many_keys(self.core.state(), session).await;
-        if !may_close_cycle(&self.core.state().read(), session, waiter) {
+        let actor = Actor::of(&self.core.state().read(), session, waiter.create_revision);
+        if !may_close_cycle(&self.core, actor, waiter).await? {
             return Ok(None);
         }
         let tried = match waiter.is_hypothetical() {
@@ -311,18 +333,18 @@ impl WaitQueues {
         };
         let cycle = |mut graph: Graph| {
             graph.retain_deadlocked();
-            graph.cycle(session)
+            graph.cycle(actor)
         };
-        let (sessions, until) = ([session], waiter.create_revision);
-        let found = Box::pin(self.search(&sessions, tried, until, cycle));
+        let (actors, until) = ([actor], waiter.create_revision);
+        let found = Box::pin(self.search(&actors, tried, until, cycle));
         Ok(found.await?.flatten())
     }
 
-    /// Calls `inspect` with the graph around `sessions`, ignoring keys created after `until`. The first session also waits at the
+    /// Calls `inspect` with the graph around `actors`, ignoring keys created after `until`. The first actor also waits at the
     /// positions in `tried`. Logs a warning and returns `None` if the graph is too large.
     pub(super) async fn search<T>(
         &self,
-        sessions: &[i64],
+        actors: &[Actor],
         tried: &[Position],
         until: i64,
         inspect: impl FnOnce(Graph) -> T,
@@ -339,13 +361,13 @@ impl WaitQueues {
             visited: 0,
             large: None,
         };
-        match search.run(sessions, tried).await {
+        match search.run(actors, tried).await {
             Ok(()) => {}
             Err(Interrupt::Failed(error)) => return Err(error),
             Err(Interrupt::TooLarge) => {
                 if self.searches.gave_up.should_log(()) {
                     tracing::warn!(
-                        session = sessions.first(),
+                        session = actors.first().map(|actor| actor.session),
                         keys_max = VISITED_MAX,
                         "deadlock detection gave up: the wait-for graph has too many keys. A deadlock in it blocks its \
                          sessions until one of them times out or ends"

@@ -24,6 +24,13 @@ pub(super) fn keys_of(state: &State, session: i64) -> impl Iterator<Item = &Byte
     state.lease(session).into_iter().flat_map(|it| &it.keys)
 }
 
+/// Returns the keys that are attached to a session's lease and start with `prefix`.
+pub fn keys_under(state: &State, session: i64, prefix: Bytes) -> impl Iterator<Item = &Bytes> {
+    let (lease, start) = (state.lease(session).into_iter(), prefix.clone());
+    let keys = lease.flat_map(move |lease| lease.keys.range(start.clone()..));
+    keys.take_while(move |key| key.starts_with(&prefix))
+}
+
 /// Returns the keys behind the existing key of `position`, oldest first, each with its lease.
 pub(super) fn successors<'a>(
     state: &'a State,

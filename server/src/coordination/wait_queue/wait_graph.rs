@@ -1,11 +1,11 @@
-//! The wait-for graph of sessions, stored as the wait queues themselves.
+//! The wait-for graph of [actors](super::actor), stored as the wait queues themselves.
 //!
 //! A waiter can be blocked by every older key, so a list of edges would be quadratic. Instead, the graph plays the queues forward:
-//! a session that has acquired everywhere releases everything, which admits further waiters. The sessions that remain are
+//! an actor that has acquired everywhere releases everything, which admits further waiters. The actors that remain are
 //! deadlocked. Every pass visits each entry a constant number of times.
 //!
 //! A lock is a semaphore in which a reader takes one permit and a writer takes all. A session also waits for the sessions of its
-//! nested commands.
+//! nested commands, and a hold for its children.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -13,30 +13,33 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 
+use super::actor::Actor;
+
 /// The limit of a lock, and the weight of a writer.
 pub(super) const EXCLUSIVE: u32 = u32::MAX;
 
-/// An edge of the wait-for graph.
+/// An edge of the wait-for graph. The edges from a hold to its children are not reported, because they stay within one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
-    /// Lease of the waiting session.
-    pub session: i64,
+    /// The waiting actor.
+    pub actor: Actor,
     /// Key of the waiter.
     pub key: Bytes,
     /// Name of the lock or election, or directory of the semaphore.
     pub name: String,
-    /// Lease of the blocking session.
-    pub behind: i64,
+    /// The blocking actor.
+    pub behind: Actor,
 }
 
 impl Wait {
-    fn nested(session: i64, descendant: i64) -> Self {
-        Self {
-            session,
-            key: keys::nested(session, descendant).into(),
+    /// Returns the edge to a nested command, or `None` for the child of a hold.
+    fn nested(actor: Actor, descendant: Actor) -> Option<Self> {
+        actor.token.is_none().then(|| Self {
+            actor,
+            key: keys::nested(actor.session, descendant.session).into(),
             name: keys::NESTED_COMMAND.to_owned(),
             behind: descendant,
-        }
+        })
     }
 }
 
@@ -45,10 +48,10 @@ impl Wait {
 pub(super) struct Entry {
     /// Create revision, or `None` for a candidate or a try, which waits behind all keys and blocks no other entry.
     pub created: Option<i64>,
-    pub session: i64,
+    pub actor: Actor,
     /// Number of permits.
     pub weight: u32,
-    /// The key with which the session waits, or `None` for a foreign key, which only blocks.
+    /// The key with which the actor waits, or `None` for a foreign key, which only blocks.
     pub waiter: Option<Bytes>,
 }
 
@@ -80,12 +83,12 @@ impl Playing {
             // Entries without a key do not block each other, so the lightest goes first.
             let order = entry.created.ok_or(entry.weight);
             let is_foreign = entry.waiter.is_none();
-            (order, entry.session, Reverse(entry.weight), is_foreign)
+            (order, entry.actor, Reverse(entry.weight), is_foreign)
         });
         // A writer and its standby reader key are one waiter.
-        queue.entries.dedup_by(|a, b| {
-            a.created.is_some() && (a.created, a.session) == (b.created, b.session)
-        });
+        queue
+            .entries
+            .dedup_by(|a, b| a.created.is_some() && (a.created, a.actor) == (b.created, b.actor));
         Self {
             name: queue.name,
             limit: queue.limit,
@@ -95,8 +98,8 @@ impl Playing {
         }
     }
 
-    /// Admits entries while they fit, and reports the session of each waiter among them.
-    fn advance(&mut self, mut acquired: impl FnMut(i64)) {
+    /// Admits entries while they fit, and reports the actor of each waiter among them.
+    fn advance(&mut self, mut acquired: impl FnMut(Actor)) {
         let limit = u64::from(self.limit.unwrap_or(EXCLUSIVE));
         while let Some(next) = self.entries.get(self.granted) {
             if let Some(entry) = next {
@@ -109,7 +112,7 @@ impl Playing {
                     self.taken = taken;
                 }
                 if entry.waiter.is_some() {
-                    acquired(entry.session);
+                    acquired(entry.actor);
                 }
             }
             self.granted += 1;
@@ -143,27 +146,27 @@ struct Blocked<'a> {
 type Visited = Vec<[usize; 2]>;
 
 impl<'a> Blocked<'a> {
-    /// Returns the sessions that block the waiter, starting at the entry with index `from`.
-    fn blockers(self, from: usize) -> impl DoubleEndedIterator<Item = i64> + use<'a> {
+    /// Returns the actors that block the waiter, starting at the entry with index `from`.
+    fn blockers(self, from: usize) -> impl DoubleEndedIterator<Item = Actor> + use<'a> {
         let Self { queue, at, entry } = self;
         let older = queue.entries[from.min(at.1)..at.1].iter().flatten();
         let blocking = older.filter(move |older| {
             older.created.is_some() && !(queue.is_reader(entry) && queue.is_reader(older))
         });
-        blocking.map(|older| older.session)
+        blocking.map(|older| older.actor)
     }
 
     /// Like [`blockers`](Self::blockers), but skips those that were returned for another waiter.
-    fn new_blockers(self, visited: &mut Visited) -> impl Iterator<Item = i64> + use<'a> {
+    fn new_blockers(self, visited: &mut Visited) -> impl Iterator<Item = Actor> + use<'a> {
         let visited = &mut visited[self.at.0][usize::from(self.queue.is_reader(self.entry))];
         let from = *visited;
         *visited = from.max(self.at.1);
         self.blockers(from)
     }
 
-    fn wait(self, behind: i64) -> Wait {
+    fn wait(self, behind: Actor) -> Wait {
         Wait {
-            session: self.entry.session,
+            actor: self.entry.actor,
             key: self.entry.waiter.clone().unwrap_or_default(),
             name: self.queue.name.clone(),
             behind,
@@ -172,62 +175,62 @@ impl<'a> Blocked<'a> {
 }
 
 #[derive(Default)]
-struct Session {
+struct Node {
     /// Index of the queue and of the entry, for each of its entries.
     entries: Vec<(usize, usize)>,
     /// Number of its waiters that have not acquired, plus its descendants that have not finished.
     blocked: usize,
-    /// Sessions of its nested commands.
-    descendants: Vec<i64>,
-    ancestors: Vec<i64>,
+    /// The sessions of its nested commands, or the children of a hold.
+    descendants: Vec<Actor>,
+    ancestors: Vec<Actor>,
 }
 
 /// The wait-for graph.
 pub(super) struct Graph {
     queues: Vec<Playing>,
-    sessions: BTreeMap<i64, Session>,
+    actors: BTreeMap<Actor, Node>,
 }
 
 impl Graph {
-    /// Builds the graph. `queues` must include every queue in which one of their sessions is blocked.
+    /// Builds the graph. `queues` must include every queue in which one of their actors is blocked.
     pub fn new(queues: impl IntoIterator<Item = Queue>) -> Self {
         let mut queues: Vec<_> = queues.into_iter().map(Playing::new).collect();
-        let mut sessions: BTreeMap<i64, Session> = BTreeMap::new();
+        let mut actors: BTreeMap<Actor, Node> = BTreeMap::new();
         for (number, queue) in queues.iter_mut().enumerate() {
             queue.advance(|_| {});
             for (at, entry) in queue.entries.iter().flatten().enumerate() {
-                let session = sessions.entry(entry.session).or_default();
-                session.entries.push((number, at));
-                session.blocked += usize::from(at >= queue.granted && entry.waiter.is_some());
+                let actor = actors.entry(entry.actor).or_default();
+                actor.entries.push((number, at));
+                actor.blocked += usize::from(at >= queue.granted && entry.waiter.is_some());
             }
         }
-        Self { queues, sessions }
+        Self { queues, actors }
     }
 
     /// Makes `ancestor` wait until `descendant` has finished.
-    pub fn nest(&mut self, ancestor: i64, descendant: i64) {
-        let outer = self.sessions.entry(ancestor).or_default();
+    pub fn nest(&mut self, ancestor: Actor, descendant: Actor) {
+        let outer = self.actors.entry(ancestor).or_default();
         outer.descendants.push(descendant);
         outer.blocked += 1;
-        let inner = self.sessions.entry(descendant).or_default();
+        let inner = self.actors.entry(descendant).or_default();
         inner.ancestors.push(ancestor);
     }
 
-    /// Returns the descendants of `session` that are blocked.
-    fn descendants(&self, session: i64) -> impl Iterator<Item = i64> {
-        let all = self.sessions.get(&session).into_iter();
+    /// Returns the descendants of `actor` that are blocked.
+    fn descendants(&self, actor: Actor) -> impl Iterator<Item = Actor> {
+        let all = self.actors.get(&actor).into_iter();
         let all = all.flat_map(|it| &it.descendants).copied();
-        all.filter(|it| self.sessions.get(it).is_some_and(|it| it.blocked > 0))
+        all.filter(|it| self.actors.get(it).is_some_and(|it| it.blocked > 0))
     }
 
-    /// Orders sessions by their newest blocked waiter. A waiter without a key in the queue counts as the newest.
-    fn recency(&self, session: i64) -> (Option<i64>, i64) {
+    /// Orders actors by their newest blocked waiter. A waiter without a key in the queue counts as the newest.
+    fn recency(&self, actor: Actor) -> (Option<i64>, Actor) {
         let created = |waiter: Blocked<'_>| waiter.entry.created.unwrap_or(i64::MAX);
-        (self.blocked(session).map(created).max(), session)
+        (self.blocked(actor).map(created).max(), actor)
     }
 
-    fn blocked(&self, session: i64) -> impl Iterator<Item = Blocked<'_>> {
-        let entries = self.sessions.get(&session).into_iter();
+    fn blocked(&self, actor: Actor) -> impl Iterator<Item = Blocked<'_>> {
+        let entries = self.actors.get(&actor).into_iter();
         entries.flat_map(|it| &it.entries).filter_map(|&at| {
             let queue = &self.queues[at.0];
             let entry = queue.entries[at.1].as_ref()?;
@@ -236,14 +239,14 @@ impl Graph {
         })
     }
 
-    /// Returns up to `most` waits of `sessions` and their transitive blockers outside the queue `name`, and the sessions reached.
-    pub fn waits(&self, sessions: &[i64], name: &str, most: usize) -> (Vec<Wait>, BTreeSet<i64>) {
+    /// Returns up to `most` waits of `actors` and their transitive blockers outside the queue `name`, and the actors reached.
+    pub fn waits(&self, actors: &[Actor], name: &str, most: usize) -> (Vec<Wait>, BTreeSet<Actor>) {
         let mut visited = vec![[0; 2]; self.queues.len()];
-        let mut seen: BTreeSet<i64> = sessions.iter().copied().collect();
-        let mut next: VecDeque<i64> = seen.iter().copied().collect();
+        let mut seen: BTreeSet<Actor> = actors.iter().copied().collect();
+        let mut next: VecDeque<Actor> = seen.iter().copied().collect();
         let mut waits = Vec::new();
-        while let Some(session) = next.pop_front() {
-            for waiter in self.blocked(session) {
+        while let Some(actor) = next.pop_front() {
+            for waiter in self.blocked(actor) {
                 if waits.len() == most {
                     return (waits, seen);
                 }
@@ -257,24 +260,24 @@ impl Graph {
                 let blockers = waiter.new_blockers(&mut visited);
                 next.extend(blockers.filter(|blocker| seen.insert(*blocker)));
             }
-            for descendant in self.descendants(session).take(most - waits.len()) {
-                waits.push(Wait::nested(session, descendant));
+            for descendant in self.descendants(actor).take(most - waits.len()) {
+                waits.extend(Wait::nested(actor, descendant));
                 next.extend(seen.insert(descendant).then_some(descendant));
             }
         }
         (waits, seen)
     }
 
-    /// Repeatedly removes the sessions that can proceed.
+    /// Repeatedly removes the actors that can proceed.
     pub fn retain_deadlocked(&mut self) {
-        let free = self.sessions.iter().filter(|(_, it)| it.blocked == 0);
-        let mut free: Vec<i64> = free.map(|(session, _)| *session).collect();
-        while let Some(session) = free.pop() {
-            let finished = self.sessions.remove(&session).unwrap_or_default();
-            let mut unblock = |id: i64| {
-                if let Some(session) = self.sessions.get_mut(&id) {
-                    session.blocked -= 1;
-                    free.extend((session.blocked == 0).then_some(id));
+        let free = self.actors.iter().filter(|(_, it)| it.blocked == 0);
+        let mut free: Vec<Actor> = free.map(|(actor, _)| *actor).collect();
+        while let Some(actor) = free.pop() {
+            let finished = self.actors.remove(&actor).unwrap_or_default();
+            let mut unblock = |id: Actor| {
+                if let Some(actor) = self.actors.get_mut(&id) {
+                    actor.blocked -= 1;
+                    free.extend((actor.blocked == 0).then_some(id));
                 }
             };
             finished.ancestors.into_iter().for_each(&mut unblock);
@@ -285,19 +288,19 @@ impl Graph {
         }
     }
 
-    /// Returns a cycle that one of `sessions` is part of or waits for. It starts at its newest waiter, so that all clients agree
+    /// Returns a cycle that one of `actors` is part of or waits for. It starts at its newest waiter, so that all clients agree
     /// on which one gives up. Call [`retain_deadlocked`](Self::retain_deadlocked) first.
-    pub fn any_cycle(&self, sessions: &[i64]) -> Option<Vec<Wait>> {
-        let deadlocked = sessions.iter().filter(|it| self.sessions.contains_key(it));
+    pub fn any_cycle(&self, actors: &[Actor]) -> Option<Vec<Wait>> {
+        let deadlocked = actors.iter().filter(|it| self.actors.contains_key(it));
         let newest = *deadlocked.max_by_key(|it| self.recency(**it))?;
         let mut cycle = self.cycle(newest).or_else(|| self.cycle_ahead(newest))?;
-        let start = (0..cycle.len()).max_by_key(|at| self.recency(cycle[*at].session))?;
+        let start = (0..cycle.len()).max_by_key(|at| self.recency(cycle[*at].actor))?;
         cycle.rotate_left(start);
         Some(cycle)
     }
 
-    /// Returns a cycle that the deadlocked session `at` waits for.
-    fn cycle_ahead(&self, mut at: i64) -> Option<Vec<Wait>> {
+    /// Returns a cycle that the deadlocked actor `at` waits for.
+    fn cycle_ahead(&self, mut at: Actor) -> Option<Vec<Wait>> {
         let mut seen = BTreeSet::new();
         while seen.insert(at) {
             at = match self.blocked(at).next() {
@@ -308,16 +311,16 @@ impl Graph {
         self.cycle(at)
     }
 
-    /// Returns the shortest cycle through `session`, starting at it. Call [`retain_deadlocked`](Self::retain_deadlocked) first.
-    pub fn cycle(&self, session: i64) -> Option<Vec<Wait>> {
+    /// Returns the shortest cycle through `actor`, starting at it. Call [`retain_deadlocked`](Self::retain_deadlocked) first.
+    pub fn cycle(&self, actor: Actor) -> Option<Vec<Wait>> {
         let mut visited = vec![[0; 2]; self.queues.len()];
-        // The waiting session, and its waiter unless it waits for a nested command.
-        let mut reached_by: BTreeMap<i64, (i64, Option<Blocked<'_>>)> = BTreeMap::new();
-        let wait = |(from, waiter): (i64, Option<Blocked<'_>>), behind: i64| match waiter {
-            Some(waiter) => waiter.wait(behind),
+        // The waiting actor, and its waiter unless it waits for a descendant.
+        let mut reached_by: BTreeMap<Actor, (Actor, Option<Blocked<'_>>)> = BTreeMap::new();
+        let wait = |(from, waiter): (Actor, Option<Blocked<'_>>), behind: Actor| match waiter {
+            Some(waiter) => Some(waiter.wait(behind)),
             None => Wait::nested(from, behind),
         };
-        let mut next = VecDeque::from([session]);
+        let mut next = VecDeque::from([actor]);
         while let Some(at) = next.pop_front() {
             let queued = self.blocked(at).flat_map(|waiter| {
                 let blockers = waiter.new_blockers(&mut visited);
@@ -325,10 +328,13 @@ impl Graph {
             });
             let nested = self.descendants(at).map(|behind| (None, behind));
             for (waiter, behind) in queued.chain(nested) {
-                if behind == session {
-                    let earlier = |it: &Wait| Some(wait(*reached_by.get(&it.session)?, it.session));
-                    let back = std::iter::successors(Some(wait((at, waiter), behind)), earlier);
-                    let mut cycle: Vec<_> = back.collect();
+                if behind == actor {
+                    let earlier =
+                        |((from, _), _): &((Actor, _), _)| Some((*reached_by.get(from)?, *from));
+                    let back = std::iter::successors(Some(((at, waiter), behind)), earlier);
+                    let mut cycle: Vec<_> = back
+                        .filter_map(|(from, behind)| wait(from, behind))
+                        .collect();
                     cycle.reverse();
                     return Some(cycle);
                 }
@@ -352,7 +358,7 @@ mod tests {
     fn queue(limit: Option<u32>, entries: impl IntoIterator<Item = (i64, u32)>) -> Queue {
         let entry = |(created, (session, weight))| Entry {
             created: Some(created),
-            session,
+            actor: Actor::lease(session),
             weight,
             waiter: Some(Bytes::new()),
         };
@@ -367,8 +373,18 @@ mod tests {
     fn cycle(other: Queue) -> Option<Vec<i64>> {
         let mut graph = Graph::new([queue(None, [(1, EXCLUSIVE), (2, EXCLUSIVE)]), other]);
         graph.retain_deadlocked();
-        assert_eq!(graph.any_cycle(&[1]).is_some(), graph.cycle(1).is_some());
-        Some(graph.cycle(1)?.iter().map(|wait| wait.session).collect())
+        let first = Actor::lease(1);
+        assert_eq!(
+            graph.any_cycle(&[first]).is_some(),
+            graph.cycle(first).is_some()
+        );
+        Some(
+            graph
+                .cycle(first)?
+                .iter()
+                .map(|wait| wait.actor.session)
+                .collect(),
+        )
     }
 
     #[test]

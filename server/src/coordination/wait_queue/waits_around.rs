@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use baton_recipes_core::wait_queue::semaphore::permits_of;
 use baton_recipes_core::wait_queue::{Position, Rule};
-use bytes::Bytes;
 
 use super::WaitQueues;
-use super::position::{keys_of, queue_of, readers_of, successors};
+use super::actor::Actor;
+use super::position::{queue_of, readers_of, successors};
 use super::wait_graph::{Graph, Wait};
 use super::waiter::WaitError;
 
@@ -19,62 +19,64 @@ const BEHIND_MAX: usize = 10;
 /// The wait-for graph around a queue.
 #[derive(Debug)]
 pub struct Around {
-    /// Wait-for edges from and to the queue's sessions in other queues, followed transitively.
+    /// Wait-for edges from and to the queue's actors in other queues, followed transitively.
     pub waits: Vec<Wait>,
-    /// A cycle that one of the sessions is part of or waits for. Empty if there is none.
+    /// A cycle that one of the actors is part of or waits for. Empty if there is none.
     pub deadlock: Vec<Wait>,
 }
 
 impl WaitQueues {
-    /// Returns the graph around the `sessions` of the queue `name`, or `None` if it is too large to search.
+    /// Returns the graph around the `waiters` of the queue `name`, each given as its lease and its fencing token. Returns `None`
+    /// if the graph is too large to search.
     ///
     /// # Errors
-    /// A semaphore's limit cannot be read.
+    /// A semaphore's limit or a hold's record cannot be read.
     pub async fn waits_around(
         &self,
-        sessions: &[i64],
+        waiters: &[(i64, i64)],
         name: &str,
     ) -> Result<Option<Around>, WaitError> {
+        let actor = |&(session, token)| Actor::of(&self.core.state().read(), session, token);
+        let actors = &waiters.iter().map(actor).collect::<Vec<_>>();
         let inspect = |mut graph: Graph| {
-            let (waits, seen) = graph.waits(sessions, name, WAITS_MAX);
+            let (waits, seen) = graph.waits(actors, name, WAITS_MAX);
             graph.retain_deadlocked();
-            let deadlock = graph.any_cycle(sessions).unwrap_or_default();
+            let deadlock = graph.any_cycle(actors).unwrap_or_default();
             (Around { waits, deadlock }, seen)
         };
-        let Some((mut around, seen)) = self.search(sessions, &[], i64::MAX, inspect).await? else {
+        let Some((mut around, seen)) = self.search(actors, &[], i64::MAX, inspect).await? else {
             return Ok(None);
         };
-        self.add_waits_for(sessions, name, seen, &mut around.waits)
+        self.add_waits_for(actors, name, seen, &mut around.waits)
             .await?;
         Ok(Some(around))
     }
 
-    /// Adds who waits for `sessions` outside the queue `name`, transitively. Skips the sessions in `seen`.
+    /// Adds who waits for `actors` outside the queue `name`, transitively. Skips the actors in `seen`.
     async fn add_waits_for(
         &self,
-        sessions: &[i64],
+        actors: &[Actor],
         name: &str,
-        mut seen: BTreeSet<i64>,
+        mut seen: BTreeSet<Actor>,
         waits: &mut Vec<Wait>,
     ) -> Result<(), WaitError> {
-        let mut next: VecDeque<i64> = sessions.iter().copied().collect();
+        let mut next: VecDeque<Actor> = actors.iter().copied().collect();
         while let Some(behind) = next.pop_front() {
-            let keys: Vec<Bytes> = keys_of(&self.core.state().read(), behind)
-                .cloned()
-                .collect();
-            for key in keys {
+            let parent = behind.parent(&self.core.state().read());
+            next.extend(parent.filter(|parent| seen.insert(*parent)));
+            for key in behind.keys(&self.core, usize::MAX).await? {
                 if waits.len() >= WAITS_MAX {
                     return Ok(());
                 }
-                let Some(position) = Position::parse(&key, behind).filter(|it| it.name() != name)
-                else {
+                let position = Position::parse(&key, behind.session);
+                let Some(position) = position.filter(|it| it.name() != name) else {
                     continue;
                 };
-                for (waiter, session) in self.blocked_by(&position).await? {
-                    if seen.insert(session) {
-                        next.push_back(session);
+                for (waiter, actor) in self.blocked_by(&position).await? {
+                    if seen.insert(actor) {
+                        next.push_back(actor);
                         waits.push(Wait {
-                            session,
+                            actor,
                             name: waiter.name(),
                             key: waiter.key,
                             behind,
@@ -86,8 +88,8 @@ impl WaitQueues {
         Ok(())
     }
 
-    /// Returns the first few waiters that the key of `position` blocks directly, each with its session.
-    async fn blocked_by(&self, position: &Position) -> Result<Vec<(Position, i64)>, WaitError> {
+    /// Returns the first few waiters that the key of `position` blocks directly, each with its actor.
+    async fn blocked_by(&self, position: &Position) -> Result<Vec<(Position, Actor)>, WaitError> {
         let limit = match position.rule {
             Rule::Candidate => return Ok(Vec::new()),
             Rule::Permits(_) => Some(self.limit(&position.name()).await?.unwrap_or_default()),
@@ -111,7 +113,7 @@ impl WaitQueues {
         }
         let waiter = |(key, session)| {
             let waiter = Position::parse(key, session)?;
-            (waiter.queue == position.queue).then_some((waiter, session))
+            (waiter.queue == position.queue).then_some((waiter, Actor::of_key(&state, key)?))
         };
         Ok(behind.into_iter().filter_map(waiter).collect())
     }

@@ -1,0 +1,124 @@
+//! Sessions in a cluster that is full, at a quota, or only partly upgraded.
+
+use std::os::unix::fs::symlink;
+
+use baton_proto::etcdserverpb::alarm_request::AlarmAction;
+use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
+use baton_proto::v1 as pb;
+use baton_proto::v1::error::Reason;
+use baton_proto::v1::hold_status::State;
+use baton_test_cluster::process::Program;
+use baton_test_cluster::skip;
+
+use super::fixture::{LONG_TTL_MS, Session, baton, lock, reason};
+use crate::support::{Fixture, id_of, queued_leases, start_cluster, start_member, until};
+
+#[tokio::test]
+async fn a_session_acquires_renews_and_releases_in_the_reserve_of_a_full_store() {
+    let program = crate::baton().flag("--quota-backend-bytes=200000");
+    let fixture = Fixture::with(&program.flag("--auto-compaction-retention=0"), 1).await;
+    while fixture.client().put("k", vec![b'x'; 10_000]).await.is_ok() {}
+    let session = Session::open(fixture.client()).await;
+    session.holds(lock(1, "a")).await;
+    session.renew().await.expect("a renewal");
+    session.release(1).await;
+    assert_eq!(
+        reason(session.acquire(lock(1, "a")).await),
+        Reason::StaleHoldId
+    );
+}
+
+#[tokio::test]
+async fn a_store_that_refuses_every_put_still_renews_and_releases() {
+    let fixture = Fixture::of(1).await;
+    let (client, session) = (fixture.client(), Session::open(fixture.client()).await);
+    session.holds(lock(1, "a")).await;
+    session.waits(lock(2, "a")).await;
+    let mut watch = session.watch().await;
+    // An alarm that names no member closes the reserve, too.
+    let alarm = |action: AlarmAction, member_id| AlarmRequest {
+        action: action.into(),
+        member_id,
+        alarm: AlarmType::Nospace.into(),
+    };
+    let stranger = !id_of(client).await;
+    client
+        .maintenance()
+        .alarm(alarm(AlarmAction::Activate, stranger))
+        .await
+        .expect("an alarm");
+    assert_eq!(
+        reason(session.acquire(lock(3, "b")).await),
+        Reason::QuotaExceeded
+    );
+    session.renew().await.expect("a renewal");
+    session.release(1).await;
+    watch.granted(2).await;
+    session.release(2).await;
+
+    client
+        .maintenance()
+        .alarm(alarm(AlarmAction::Deactivate, stranger))
+        .await
+        .expect("no alarm");
+    session.expect(State::Lost, lock(2, "a")).await;
+    assert!(queued_leases(client, "a").await.is_empty());
+}
+
+#[tokio::test]
+async fn an_exhausted_quota_stops_acquisitions_but_not_renewals_or_releases() {
+    let fixture = Fixture::of(1).await;
+    let session = Session::open(fixture.client()).await;
+    session.holds(lock(1, "a")).await;
+    for prefix in ["a/", "baton.recipes/"] {
+        let quota = pb::SetQuotaRequest {
+            prefix: prefix.into(),
+            max_keys: Some(1),
+            max_bytes: Some(1),
+            ..Default::default()
+        };
+        baton(fixture.client())
+            .set_quota(quota)
+            .await
+            .expect("a quota");
+    }
+    assert_eq!(
+        reason(session.acquire(lock(2, "a")).await),
+        Reason::QuotaExceeded
+    );
+    session.renew().await.expect("a renewal");
+    session.release(2).await;
+    session.release(1).await;
+    assert!(queued_leases(fixture.client(), "a").await.is_empty());
+}
+
+#[tokio::test]
+async fn sessions_are_unsupported_until_the_last_member_is_upgraded() {
+    let Some(previous) = std::env::var_os("BATON_BEFORE") else {
+        skip("BATON_BEFORE does not name the previous release");
+        return;
+    };
+    let directory = tempfile::tempdir().expect("a directory");
+    let link = directory.path().join("batond");
+    symlink(previous, &link).expect("a link");
+    let mut cluster = start_cluster(&Program::new(&link), 3).await;
+    std::fs::remove_file(&link).expect("the link is removed");
+    symlink(crate::baton().path(), &link).expect("a link");
+    for at in 0..3 {
+        if at > 0 {
+            let upgraded = cluster.members[0].client();
+            let opened = Session::open_with(&upgraded, None, LONG_TTL_MS).await;
+            assert_eq!(reason(opened.map(|it| it.id)), Reason::Unsupported);
+        }
+        cluster.members[at]
+            .terminate()
+            .await
+            .expect("the member stops");
+        start_member(&mut cluster, at).await;
+    }
+    let client = cluster.members[0].client();
+    until("a session", async || {
+        Session::open_with(&client, None, LONG_TTL_MS).await.is_ok()
+    })
+    .await;
+}
