@@ -238,6 +238,9 @@ pub struct AcquireRequest {
     /// attempt: a new ID must be higher than that of every hold that has ended, or the call fails with `STALE_HOLD_ID`.
     #[prost(uint64, tag = "2")]
     pub id: u64,
+    /// Worker to register. Required for a `shard_group`. Replaces any worker with the same ID.
+    #[prost(message, optional, tag = "18")]
+    pub worker: ::core::option::Option<ShardWorker>,
     /// Fails with `BUSY` instead of joining the wait queue. A request for permits that loses a race can still be `WAITING`.
     #[prost(bool, tag = "8")]
     pub no_wait: bool,
@@ -260,7 +263,7 @@ pub struct AcquireRequest {
     #[prost(string, tag = "16")]
     pub member: ::prost::alloc::string::String,
     /// Resource to acquire. Required.
-    #[prost(oneof = "acquire_request::What", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "acquire_request::What", tags = "3, 4, 5, 6, 7, 17")]
     pub what: ::core::option::Option<acquire_request::What>,
 }
 /// Nested message and enum types in `AcquireRequest`.
@@ -278,6 +281,10 @@ pub mod acquire_request {
         Service(::prost::alloc::string::String),
         #[prost(string, tag = "7")]
         Group(::prost::alloc::string::String),
+        /// Name of a shard group to join as `worker`. Never waits. Releasing the hold leaves the group, and the worker is asked to
+        /// release its shards.
+        #[prost(string, tag = "17")]
+        ShardGroup(::prost::alloc::string::String),
     }
 }
 /// The status of one hold of a session.
@@ -387,6 +394,326 @@ pub struct ObserveElectionResponse {
     /// Revision of the store at which the leader was read.
     #[prost(int64, tag = "2")]
     pub revision: i64,
+}
+/// The shards of a group and the timing of their moves. The names of groups, shards and workers have 1 to 128 bytes and no `/`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardGroupConfig {
+    /// Number of shards, which are named `0`, `1` and so on. Maximum: 20,000. Cannot be combined with `names`.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// Names of the shards: at most 20,000, with at most 512 KiB in total.
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long an owner may keep a shard after it is asked to release, in milliseconds. After that, `SyncShards` no longer extends
+    /// the ownership, and the shard moves one session TTL later. Default: 30 s.
+    #[prost(uint32, optional, tag = "3")]
+    pub drain_timeout_ms: ::core::option::Option<u32>,
+    /// How long the shards of a worker that has left or expired wait for a worker with the same ID, in milliseconds. Meanwhile they
+    /// have no owner. Default: 0.
+    #[prost(uint32, optional, tag = "4")]
+    pub rejoin_delay_ms: ::core::option::Option<u32>,
+}
+/// A worker of a shard group. A group has at most 2,000 workers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardWorker {
+    /// ID within the group. Required. An ID that starts with `~` is temporary: no shard waits for its return.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Address at which routers reach the worker, at most 256 bytes. An ownership keeps the address that it was granted with.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// Share of the shards, relative to the other workers. Default: 1. Maximum: 10,000.
+    #[prost(uint32, tag = "3")]
+    pub weight: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetShardGroupRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Settings to change. Absent timeouts keep their stored value, and so do the shards without `count` and `names`.
+    #[prost(message, optional, tag = "2")]
+    pub config: ::core::option::Option<ShardGroupConfig>,
+    /// Leaves an existing group unchanged, so that every worker may make this call at startup.
+    #[prost(bool, tag = "3")]
+    pub create_only: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetShardGroupResponse {
+    /// Whether the group was created or changed.
+    #[prost(bool, tag = "1")]
+    pub changed: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetShardGroupRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Also returns the owner of each shard.
+    #[prost(bool, tag = "2")]
+    pub with_owners: bool,
+}
+/// A shard group and its status.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardGroupInfo {
+    /// The stored configuration.
+    #[prost(message, optional, tag = "1")]
+    pub config: ::core::option::Option<ShardGroupConfig>,
+    /// Every worker that is a member, owns a shard or is drained, ordered by ID.
+    #[prost(message, repeated, tag = "2")]
+    pub workers: ::prost::alloc::vec::Vec<ShardWorkerInfo>,
+    /// Number of shards without an owner.
+    #[prost(uint32, tag = "3")]
+    pub unowned: u32,
+    /// The ownerships, in key order, if the request has `with_owners`.
+    #[prost(message, repeated, tag = "4")]
+    pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
+}
+/// A worker and its status.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardWorkerInfo {
+    /// The worker. Only `id` is set if it is not a member.
+    #[prost(message, optional, tag = "1")]
+    pub worker: ::core::option::Option<ShardWorker>,
+    /// ID of the worker's session, or 0 if it is not a member.
+    #[prost(int64, tag = "2")]
+    pub session: i64,
+    /// Number of shards that the worker owns, including those that it has yet to release.
+    #[prost(uint32, tag = "3")]
+    pub shards: u32,
+    /// Whether an operator drains the worker.
+    #[prost(bool, tag = "4")]
+    pub draining: bool,
+}
+/// The ownership of a shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardOwner {
+    /// Name of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// ID of the worker.
+    #[prost(string, tag = "2")]
+    pub worker: ::prost::alloc::string::String,
+    /// Address of the worker.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// Fencing token of the ownership. Greater than the token of every earlier owner of the shard.
+    #[prost(int64, tag = "4")]
+    pub fencing_token: i64,
+    /// ID of the worker's session.
+    #[prost(int64, tag = "5")]
+    pub session: i64,
+    /// Current state.
+    #[prost(enumeration = "shard_owner::State", tag = "6")]
+    pub state: i32,
+}
+/// Nested message and enum types in `ShardOwner`.
+pub mod shard_owner {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The worker owns the shard.
+        Owned = 0,
+        /// The worker has been asked to release the shard.
+        Releasing = 1,
+        /// The drain timeout has passed. The ownership ends when its last deadline has passed.
+        Revoked = 2,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Owned => "OWNED",
+                Self::Releasing => "RELEASING",
+                Self::Revoked => "REVOKED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OWNED" => Some(Self::Owned),
+                "RELEASING" => Some(Self::Releasing),
+                "REVOKED" => Some(Self::Revoked),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListShardGroupsRequest {
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListShardGroupsResponse {
+    /// Names of up to 1000 groups, in key order.
+    #[prost(string, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteShardGroupRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteShardGroupResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainShardWorkerRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// ID of the worker, which need not be a member at present.
+    #[prost(string, tag = "2")]
+    pub worker: ::prost::alloc::string::String,
+    /// Ends the drain instead.
+    #[prost(bool, tag = "3")]
+    pub undo: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainShardWorkerResponse {
+    /// Whether a member has this ID.
+    #[prost(bool, tag = "1")]
+    pub is_member: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SyncShardsRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// ID of the worker's session.
+    #[prost(int64, tag = "2")]
+    pub session: i64,
+    /// ID of the worker.
+    #[prost(string, tag = "3")]
+    pub worker: ::prost::alloc::string::String,
+    /// `version` of the last response, or 0 for the first call.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// How long to wait for a change from `version`, in milliseconds. The server waits at most a third of the session's TTL.
+    #[prost(uint32, tag = "5")]
+    pub wait_ms: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SyncShardsResponse {
+    /// All shards that the worker owns, unless `unchanged` is set. An ownership that is no longer listed is lost. One that the worker
+    /// has just released can still be listed, so never start work twice for the same shard and fencing token.
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
+    /// Identifies the content of `shards`.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Whether `version` is that of the request, in which case `shards` is omitted.
+    #[prost(bool, tag = "3")]
+    pub unchanged: bool,
+    /// Whether the worker is registered with this session.
+    #[prost(bool, tag = "4")]
+    pub is_member: bool,
+    /// Time in milliseconds during which the worker's shards are not granted to another worker while its session lives, counted from
+    /// when the client sent this request. An ownership is safe until the earlier of this deadline and the session's.
+    #[prost(uint32, tag = "5")]
+    pub safe_ms: u32,
+}
+/// A shard that a worker owns.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OwnedShard {
+    /// Name of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// Fencing token of the ownership.
+    #[prost(int64, tag = "2")]
+    pub fencing_token: i64,
+    /// Key that represents the ownership, as in `Held`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    /// Whether the worker must finish its work on the shard and release it.
+    #[prost(bool, tag = "4")]
+    pub release_requested: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleaseShardsRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// ID of the worker's session.
+    #[prost(int64, tag = "2")]
+    pub session: i64,
+    /// Ownerships to end, at most 20,000. Only `shard` and `fencing_token` are used.
+    #[prost(message, repeated, tag = "3")]
+    pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseShardsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindShardOwnerRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The shard. Required.
+    #[prost(oneof = "find_shard_owner_request::Of", tags = "2, 3")]
+    pub of: ::core::option::Option<find_shard_owner_request::Of>,
+}
+/// Nested message and enum types in `FindShardOwnerRequest`.
+pub mod find_shard_owner_request {
+    /// The shard. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        /// Name of the shard.
+        #[prost(string, tag = "2")]
+        Shard(::prost::alloc::string::String),
+        /// An application key, for a group with a `count`. Its shard is the jump consistent hash of the 64-bit FNV-1a hash of the
+        /// key's UTF-8 bytes.
+        #[prost(string, tag = "3")]
+        Key(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindShardOwnerResponse {
+    /// Name of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// The owner, or absent if there is none at present.
+    #[prost(message, optional, tag = "2")]
+    pub owner: ::core::option::Option<ShardOwner>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchShardOwnersRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+/// A batch of changes to a shard group. Empty in a keepalive.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardOwnerChanges {
+    /// Whether this response replaces everything that the client knows. Set in the first response, and possibly in later ones.
+    #[prost(bool, tag = "1")]
+    pub snapshot: bool,
+    /// The configuration, in a snapshot or if it has changed. It has no shards if the group does not exist.
+    #[prost(message, optional, tag = "2")]
+    pub config: ::core::option::Option<ShardGroupConfig>,
+    /// Names of the shards whose ownership has ended. Apply these before `owners`.
+    #[prost(string, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Ownerships that have begun or changed.
+    #[prost(message, repeated, tag = "4")]
+    pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
 }
 /// Setting a field that does not apply to the chosen kind of resource fails with `INVALID_ARGUMENT`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -643,6 +970,8 @@ pub mod lost {
         JobRemoved = 7,
         /// The claim has ended but the job remains, because it was failed or returned, or its claim was deleted.
         ClaimEnded = 8,
+        /// The shard was not released within the drain timeout, or a client deleted the ownership.
+        Revoked = 9,
     }
     impl Code {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -660,6 +989,7 @@ pub mod lost {
                 Self::PermissionDenied => "PERMISSION_DENIED",
                 Self::JobRemoved => "JOB_REMOVED",
                 Self::ClaimEnded => "CLAIM_ENDED",
+                Self::Revoked => "REVOKED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -674,6 +1004,7 @@ pub mod lost {
                 "PERMISSION_DENIED" => Some(Self::PermissionDenied),
                 "JOB_REMOVED" => Some(Self::JobRemoved),
                 "CLAIM_ENDED" => Some(Self::ClaimEnded),
+                "REVOKED" => Some(Self::Revoked),
                 _ => None,
             }
         }
@@ -2174,7 +2505,8 @@ pub struct AddGuardRequest {
     /// Key prefix to protect, 1 to 4096 bytes.
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
-    /// Name of the lock or election that writers must hold, 1 to 4096 bytes.
+    /// Name of the lock or election that writers must hold, 1 to 4096 bytes. The owner of a shard holds the lock
+    /// `baton.recipes/shards/GROUP/owners/SHARD`.
     #[prost(string, tag = "2")]
     pub lock: ::prost::alloc::string::String,
 }
@@ -2470,8 +2802,8 @@ pub mod baton_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Locks, elections, semaphores, job queues, schedules, rate limiters, run-once tasks, counters, latches, barriers, service
-    /// discovery and write guards.
+    /// Locks, elections, semaphores, shard groups, job queues, schedules, rate limiters, run-once tasks, counters, latches, barriers,
+    /// service discovery and write guards.
     ///
     /// Consistency: any voting member serves any RPC. Writes are committed through Raft and unary reads are linearizable, so both
     /// require a quorum.
@@ -2781,6 +3113,251 @@ pub mod baton_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("baton.v1.Baton", "ObserveElection"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
+        /// with `Acquire`. Removed shards are handed back like shards that move. Fails with `NOT_FOUND` if the group does not exist and
+        /// the request has no shards.
+        ///
+        /// POST /v1/shards/set
+        pub async fn set_shard_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetShardGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SetShardGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "SetShardGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a shard group's configuration and workers at one revision. Fails with `NOT_FOUND` if the group does not exist.
+        ///
+        /// POST /v1/shards/get
+        pub async fn get_shard_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetShardGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::ShardGroupInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/GetShardGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "GetShardGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of the names of shard groups. Omits groups that the caller may not read.
+        ///
+        /// POST /v1/shards/list
+        pub async fn list_shard_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListShardGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShardGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListShardGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ListShardGroups"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a shard group. Idempotent. Fails with `FAILED_PRECONDITION` while the group has a worker or an owner.
+        ///
+        /// POST /v1/shards/delete
+        pub async fn delete_shard_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShardGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DeleteShardGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DeleteShardGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves a worker's shards to other workers and gives it no more, or undoes that. The drain outlasts a restart of the worker.
+        ///
+        /// POST /v1/shards/drain
+        pub async fn drain_shard_worker(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DrainShardWorkerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DrainShardWorkerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DrainShardWorker",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DrainShardWorker"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the shards that a worker owns, and extends their deadline. A worker calls this in a loop, one call at a time, for as
+        /// long as it is a member or owns a shard. The call is a linearizable read that writes nothing and does not renew the session.
+        /// Fails with `NOT_FOUND` if the session has expired.
+        ///
+        /// POST /v1/shards/sync
+        pub async fn sync_shards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SyncShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SyncShardsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SyncShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SyncShards"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, also if the ownership
+        /// was lost. Idempotent.
+        ///
+        /// POST /v1/shards/release
+        pub async fn release_shards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseShardsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ReleaseShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ReleaseShards"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the owner of one shard. Fails with `NOT_FOUND` if the group or the shard does not exist.
+        ///
+        /// POST /v1/shards/owner
+        pub async fn find_shard_owner(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindShardOwnerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindShardOwnerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/FindShardOwner",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "FindShardOwner"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams a snapshot of a group's configuration and owners, then the changes, and about every 10 s a keepalive. Changes are
+        /// coalesced into at most one response per 100 ms. To resume after an error, call again.
+        ///
+        /// POST /v1/shards/watch
+        pub async fn watch_shard_owners(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchShardOwnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ShardOwnerChanges>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/WatchShardOwners",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "WatchShardOwners"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Acquires a lock, permits, a leadership, a job or a registration, and holds it while the stream is open. The server grants and
@@ -4547,6 +5124,105 @@ pub mod baton_server {
             tonic::Response<Self::ObserveElectionStream>,
             tonic::Status,
         >;
+        /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
+        /// with `Acquire`. Removed shards are handed back like shards that move. Fails with `NOT_FOUND` if the group does not exist and
+        /// the request has no shards.
+        ///
+        /// POST /v1/shards/set
+        async fn set_shard_group(
+            &self,
+            request: tonic::Request<super::SetShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetShardGroupResponse>,
+            tonic::Status,
+        >;
+        /// Returns a shard group's configuration and workers at one revision. Fails with `NOT_FOUND` if the group does not exist.
+        ///
+        /// POST /v1/shards/get
+        async fn get_shard_group(
+            &self,
+            request: tonic::Request<super::GetShardGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::ShardGroupInfo>, tonic::Status>;
+        /// Lists one page of the names of shard groups. Omits groups that the caller may not read.
+        ///
+        /// POST /v1/shards/list
+        async fn list_shard_groups(
+            &self,
+            request: tonic::Request<super::ListShardGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShardGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a shard group. Idempotent. Fails with `FAILED_PRECONDITION` while the group has a worker or an owner.
+        ///
+        /// POST /v1/shards/delete
+        async fn delete_shard_group(
+            &self,
+            request: tonic::Request<super::DeleteShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShardGroupResponse>,
+            tonic::Status,
+        >;
+        /// Moves a worker's shards to other workers and gives it no more, or undoes that. The drain outlasts a restart of the worker.
+        ///
+        /// POST /v1/shards/drain
+        async fn drain_shard_worker(
+            &self,
+            request: tonic::Request<super::DrainShardWorkerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DrainShardWorkerResponse>,
+            tonic::Status,
+        >;
+        /// Returns the shards that a worker owns, and extends their deadline. A worker calls this in a loop, one call at a time, for as
+        /// long as it is a member or owns a shard. The call is a linearizable read that writes nothing and does not renew the session.
+        /// Fails with `NOT_FOUND` if the session has expired.
+        ///
+        /// POST /v1/shards/sync
+        async fn sync_shards(
+            &self,
+            request: tonic::Request<super::SyncShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SyncShardsResponse>,
+            tonic::Status,
+        >;
+        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, also if the ownership
+        /// was lost. Idempotent.
+        ///
+        /// POST /v1/shards/release
+        async fn release_shards(
+            &self,
+            request: tonic::Request<super::ReleaseShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseShardsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the owner of one shard. Fails with `NOT_FOUND` if the group or the shard does not exist.
+        ///
+        /// POST /v1/shards/owner
+        async fn find_shard_owner(
+            &self,
+            request: tonic::Request<super::FindShardOwnerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindShardOwnerResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the WatchShardOwners method.
+        type WatchShardOwnersStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ShardOwnerChanges, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams a snapshot of a group's configuration and owners, then the changes, and about every 10 s a keepalive. Changes are
+        /// coalesced into at most one response per 100 ms. To resume after an error, call again.
+        ///
+        /// POST /v1/shards/watch
+        async fn watch_shard_owners(
+            &self,
+            request: tonic::Request<super::WatchShardOwnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchShardOwnersStream>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Hold method.
         type HoldStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::HoldResponse, tonic::Status>,
@@ -5253,8 +5929,8 @@ pub mod baton_server {
             request: tonic::Request<super::HistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
     }
-    /// Locks, elections, semaphores, job queues, schedules, rate limiters, run-once tasks, counters, latches, barriers, service
-    /// discovery and write guards.
+    /// Locks, elections, semaphores, shard groups, job queues, schedules, rate limiters, run-once tasks, counters, latches, barriers,
+    /// service discovery and write guards.
     ///
     /// Consistency: any voting member serves any RPC. Writes are committed through Raft and unary reads are linearizable, so both
     /// require a quorum.
@@ -5691,6 +6367,411 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ObserveElectionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/SetShardGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetShardGroupSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::SetShardGroupRequest>
+                    for SetShardGroupSvc<T> {
+                        type Response = super::SetShardGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetShardGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::set_shard_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetShardGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetShardGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetShardGroupSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::GetShardGroupRequest>
+                    for GetShardGroupSvc<T> {
+                        type Response = super::ShardGroupInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetShardGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_shard_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetShardGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListShardGroups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListShardGroupsSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::ListShardGroupsRequest>
+                    for ListShardGroupsSvc<T> {
+                        type Response = super::ListShardGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListShardGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_shard_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListShardGroupsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DeleteShardGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteShardGroupSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DeleteShardGroupRequest>
+                    for DeleteShardGroupSvc<T> {
+                        type Response = super::DeleteShardGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteShardGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::delete_shard_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteShardGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DrainShardWorker" => {
+                    #[allow(non_camel_case_types)]
+                    struct DrainShardWorkerSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DrainShardWorkerRequest>
+                    for DrainShardWorkerSvc<T> {
+                        type Response = super::DrainShardWorkerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DrainShardWorkerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::drain_shard_worker(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DrainShardWorkerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/SyncShards" => {
+                    #[allow(non_camel_case_types)]
+                    struct SyncShardsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SyncShardsRequest>
+                    for SyncShardsSvc<T> {
+                        type Response = super::SyncShardsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SyncShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::sync_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SyncShardsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ReleaseShards" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseShardsSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::ReleaseShardsRequest>
+                    for ReleaseShardsSvc<T> {
+                        type Response = super::ReleaseShardsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReleaseShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::release_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReleaseShardsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/FindShardOwner" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindShardOwnerSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::FindShardOwnerRequest>
+                    for FindShardOwnerSvc<T> {
+                        type Response = super::FindShardOwnerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindShardOwnerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::find_shard_owner(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindShardOwnerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/WatchShardOwners" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchShardOwnersSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::ServerStreamingService<
+                        super::WatchShardOwnersRequest,
+                    > for WatchShardOwnersSvc<T> {
+                        type Response = super::ShardOwnerChanges;
+                        type ResponseStream = T::WatchShardOwnersStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchShardOwnersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::watch_shard_owners(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchShardOwnersSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -276,6 +276,42 @@
         "/baton.v1.Baton/WatchSession",
     ),
     (
+        "/v1/shards/delete",
+        "/baton.v1.Baton/DeleteShardGroup",
+    ),
+    (
+        "/v1/shards/drain",
+        "/baton.v1.Baton/DrainShardWorker",
+    ),
+    (
+        "/v1/shards/get",
+        "/baton.v1.Baton/GetShardGroup",
+    ),
+    (
+        "/v1/shards/list",
+        "/baton.v1.Baton/ListShardGroups",
+    ),
+    (
+        "/v1/shards/owner",
+        "/baton.v1.Baton/FindShardOwner",
+    ),
+    (
+        "/v1/shards/release",
+        "/baton.v1.Baton/ReleaseShards",
+    ),
+    (
+        "/v1/shards/set",
+        "/baton.v1.Baton/SetShardGroup",
+    ),
+    (
+        "/v1/shards/sync",
+        "/baton.v1.Baton/SyncShards",
+    ),
+    (
+        "/v1/shards/watch",
+        "/baton.v1.Baton/WatchShardOwners",
+    ),
+    (
         "/v1/why",
         "/baton.v1.Baton/Why",
     ),

@@ -17,6 +17,7 @@ pub mod rate_limiter;
 pub mod run_once;
 pub mod session;
 pub mod session_holds;
+pub mod shards;
 pub mod txn;
 pub mod wait_queue;
 

@@ -11,3 +11,8 @@ const MARGIN_MIN: Duration = Duration::from_millis(200);
 pub fn margin(ttl: Duration) -> Duration {
     (ttl / 10).max(MARGIN_MIN)
 }
+
+/// Returns how much of a time that has passed on a member has certainly passed on a client, whose clock may drift as [`margin`] allows.
+pub fn after_drift(elapsed: Duration) -> Duration {
+    elapsed * 9 / 10
+}

@@ -112,10 +112,14 @@ pub(crate) fn group(name: String) -> Result<Directory<pb::Member>, RpcError> {
 
 impl<E: Entry> Directory<E> {
     fn new(name: String) -> Result<Self, RpcError> {
-        Ok(Self {
-            keys: txn::prefix(&discovery::prefix(&check_name(name)?).into()),
+        Ok(Self::under(&discovery::prefix(&check_name(name)?).into()))
+    }
+
+    pub(super) fn under(prefix: &Bytes) -> Self {
+        Self {
+            keys: txn::prefix(prefix),
             entry: PhantomData,
-        })
+        }
     }
 
     /// Lists the directory with a linearizable read.

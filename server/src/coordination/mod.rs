@@ -1,4 +1,4 @@
-//! Server-side recipes: locks, elections, semaphores, job queues, counters, barriers and service discovery.
+//! Server-side recipes: locks, elections, semaphores, shard groups, job queues, counters, barriers and service discovery.
 
 pub(crate) mod acquire;
 pub(crate) mod barrier;
@@ -27,6 +27,7 @@ pub(crate) mod retention;
 pub(crate) mod run_once;
 pub(crate) mod schedule;
 pub(crate) mod session;
+pub(crate) mod shards;
 pub mod wait_queue;
 pub(crate) mod write_guards;
 
@@ -41,6 +42,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tonic::Status;
 
+use crate::base::feature_level;
 use crate::core::{Core, scan};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
@@ -69,14 +71,20 @@ impl Coordinator {
         };
         let retention = job_queue::manage::expire_dead_jobs(coordinator.clone());
         let schedules = schedule::run(coordinator.clone());
+        let shards = shards::controller::run(coordinator.core().clone());
         let work = async {
-            tokio::join!(work, schedules, retention);
+            tokio::join!(work, schedules, retention, shards);
         };
         (coordinator, work)
     }
 
     pub(crate) fn core(&self) -> &Core {
         &self.rpc.core
+    }
+
+    /// Whether all members have this feature level, as far as this member knows.
+    pub(crate) fn has_level(&self, level: u32) -> bool {
+        feature_level::of_cluster(&self.core().state().read()) >= level
     }
 }
 

@@ -2,6 +2,7 @@
 
 use baton_proto::log::{AddGuard, Caller, RemoveGuard};
 use baton_proto::v1 as pb;
+use baton_recipes_core::shards;
 
 use super::Coordinator;
 use super::check_lock;
@@ -16,7 +17,10 @@ pub(crate) async fn add(
     request: pb::AddGuardRequest,
 ) -> Result<(), RpcError> {
     let pb::AddGuardRequest { prefix, lock } = request;
-    let lock = check_lock(lock)?;
+    let lock = match shards::is_lock(&lock) {
+        true => lock,
+        false => check_lock(lock)?,
+    };
     if prefix.is_empty() || prefix.len().max(lock.len()) > BYTES_MAX {
         return Err(RpcError::InvalidPrefix);
     }

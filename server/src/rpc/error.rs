@@ -58,6 +58,7 @@ pub enum RpcError {
     InvalidQueueRequest(Arc<str>),
     InvalidRate(Arc<str>),
     InvalidSessionRequest(Arc<str>),
+    InvalidShardRequest(Arc<str>),
     /// A run-once task with this name.
     InvalidTask(Arc<str>),
     RangeStreamSorted,
@@ -111,6 +112,10 @@ pub enum RpcError {
     PartlyPushed(Code, Arc<str>),
     QueueStepsUnsupported,
     SessionsUnsupported,
+    ShardGroupNotFound(Arc<str>),
+    ShardNotFound(Arc<str>),
+    ShardGroupInUse,
+    TooManyWorkers,
     /// The session has ended a hold with this ID or a higher one.
     StaleHoldId(u64),
     /// The session's hold with this ID is for another resource.
@@ -433,7 +438,16 @@ impl RpcError {
                 Unimplemented,
                 "baton: `client_renews` and `abandon` are unavailable until all members are upgraded",
             ),
-            Self::InvalidSessionRequest(_) => (InvalidArgument, "baton: invalid request"),
+            Self::InvalidSessionRequest(_) | Self::InvalidShardRequest(_) => {
+                (InvalidArgument, "baton: invalid request")
+            }
+            Self::ShardGroupNotFound(_) => (NotFound, "baton: shard group not found"),
+            Self::ShardNotFound(_) => (NotFound, "baton: shard not found"),
+            Self::ShardGroupInUse => (
+                FailedPrecondition,
+                "baton: the shard group still has workers or owners; stop its workers first",
+            ),
+            Self::TooManyWorkers => (FailedPrecondition, "baton: too many workers"),
             Self::SessionsUnsupported => (
                 Unimplemented,
                 "baton: client-renewed sessions are unavailable until all members are upgraded",
@@ -613,6 +627,23 @@ impl From<RpcError> for Status {
             | RpcError::PartlyApplied(why) => Self::new(code, format!("{text}: {why}")),
             RpcError::InvalidRate(why) | RpcError::InvalidSessionRequest(why) => {
                 Self::new(code, format!("{text}: {why}"))
+            }
+            RpcError::InvalidShardRequest(why) => Self::new(code, format!("{text}: {why}")),
+            RpcError::ShardGroupNotFound(name) => Self::new(
+                code,
+                format!("{text}: {name:?} does not exist; create it with a shard count or names"),
+            ),
+            RpcError::ShardNotFound(name) => {
+                Self::new(code, format!("{text}: the group has no shard {name:?}"))
+            }
+            RpcError::TooManyWorkers => {
+                let max = baton_recipes_core::shards::WORKERS_MAX;
+                Self::new(
+                    code,
+                    format!(
+                        "{text}: a shard group has at most {max}; split it into several groups"
+                    ),
+                )
             }
             RpcError::StaleHoldId(id) => Self::new(
                 code,

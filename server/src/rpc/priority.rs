@@ -35,6 +35,7 @@ pub(super) fn of<T: Any>(request: &T) -> Option<Priority> {
         Streaming<pb::LeaseKeepAliveRequest>,
         v1::RenewSessionRequest,
         v1::WatchSessionRequest,
+        v1::SyncShardsRequest,
         v1::ExtendJobRequest,
         v1::ExtendJobsRequest,
     ) {
@@ -47,6 +48,7 @@ pub(super) fn of<T: Any>(request: &T) -> Option<Priority> {
         v1::ReleaseRequest,
         v1::ReleaseHoldRequest,
         v1::CloseSessionRequest,
+        v1::ReleaseShardsRequest,
         v1::HandOverRequest,
         v1::AcknowledgeJobRequest,
         v1::AcknowledgeJobsRequest,

@@ -52,6 +52,7 @@ impl RpcError {
             | Self::InvalidQueueRequest(_)
             | Self::InvalidRate(_)
             | Self::InvalidSessionRequest(_)
+            | Self::InvalidShardRequest(_)
             | Self::InvalidTask(_)
             | Self::TokenWithoutSession
             | Self::DowngradeFormat
@@ -66,6 +67,8 @@ impl RpcError {
             Self::KeyNotFound
             | Self::ElectionNoLeader
             | Self::JobNotFound
+            | Self::ShardGroupNotFound(_)
+            | Self::ShardNotFound(_)
             | Self::GuardNotFound
             | Self::QuotaNotFound
             | Self::MemberNotFound
@@ -76,6 +79,8 @@ impl RpcError {
             | Self::LeaseExists
             | Self::InvalidQueueKeys(_)
             | Self::TooManyQuotas
+            | Self::TooManyWorkers
+            | Self::ShardGroupInUse
             | Self::AlreadyInWaitQueue
             | Self::NotAnInteger
             | Self::CounterOverflow

@@ -39,6 +39,17 @@ pub fn if_modified_by(key: &Bytes, revision: i64) -> Compare {
     }
 }
 
+/// Condition that `key` is attached to `lease`, which must not be 0.
+pub fn if_attached(key: &Bytes, lease: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Lease.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::Lease(lease)),
+        ..Compare::default()
+    }
+}
+
 /// Extends a condition to all keys up to `range_end`. An empty range compares like a missing key.
 pub fn over(compare: Compare, range_end: Bytes) -> Compare {
     Compare {

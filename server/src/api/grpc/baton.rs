@@ -18,7 +18,7 @@ use crate::coordination::hold::Hold;
 use crate::coordination::job_queue::{Queue, manage, poll, visibility};
 use crate::coordination::{
     Coordinator, barrier, check_segment, client_session, counter, discovery, follow, history,
-    latch, leader_stream, quotas, rate_limiter, run_once, schedule, write_guards,
+    latch, leader_stream, quotas, rate_limiter, run_once, schedule, shards, write_guards,
 };
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
@@ -177,6 +177,93 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<Self::ObserveElectionStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
         Ok(spawn_stream!(end, |responses| leader_stream::observe(
+            &coordinator,
+            &caller,
+            request.into_inner(),
+            &responses
+        )))
+    }
+
+    async fn set_shard_group(
+        &self,
+        request: Request<pb::SetShardGroupRequest>,
+    ) -> Result<Response<pb::SetShardGroupResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("SetShardGroup", request)?;
+        let call = shards::manage::set(&self.coordinator, &caller, request);
+        self.deduplicate(&caller, call).await
+    }
+
+    async fn get_shard_group(
+        &self,
+        request: Request<pb::GetShardGroupRequest>,
+    ) -> Result<Response<pb::ShardGroupInfo>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = shards::manage::get(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn list_shard_groups(
+        &self,
+        request: Request<pb::ListShardGroupsRequest>,
+    ) -> Result<Response<pb::ListShardGroupsResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = shards::manage::list(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn delete_shard_group(
+        &self,
+        request: Request<pb::DeleteShardGroupRequest>,
+    ) -> Result<Response<pb::DeleteShardGroupResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("DeleteShardGroup", request)?;
+        let call = shards::manage::delete(&self.coordinator, &caller, request);
+        self.deduplicate(&caller, call).await
+    }
+
+    async fn drain_shard_worker(
+        &self,
+        request: Request<pb::DrainShardWorkerRequest>,
+    ) -> Result<Response<pb::DrainShardWorkerResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_write("DrainShardWorker", request)?;
+        let call = shards::manage::drain(&self.coordinator, &caller, request);
+        self.deduplicate(&caller, call).await
+    }
+
+    async fn sync_shards(
+        &self,
+        request: Request<pb::SyncShardsRequest>,
+    ) -> Result<Response<pb::SyncShardsResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = shards::worker::sync(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn release_shards(
+        &self,
+        request: Request<pb::ReleaseShardsRequest>,
+    ) -> Result<Response<pb::ReleaseShardsResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = shards::worker::release(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    async fn find_shard_owner(
+        &self,
+        request: Request<pb::FindShardOwnerRequest>,
+    ) -> Result<Response<pb::FindShardOwnerResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let call = shards::owners::find(&self.coordinator, &caller, request.into_inner());
+        Ok(Response::new(call.await?))
+    }
+
+    type WatchShardOwnersStream = ReceiverStream<Result<pb::ShardOwnerChanges, Status>>;
+
+    async fn watch_shard_owners(
+        &self,
+        request: Request<pb::WatchShardOwnersRequest>,
+    ) -> Result<Response<Self::WatchShardOwnersStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        Ok(spawn_stream!(end, |responses| shards::owners::watch(
             &coordinator,
             &caller,
             request.into_inner(),

@@ -361,6 +361,14 @@ const COUNTERS: &[(&str, &str)] = &[
         "baton_storage_reserve_writes_total",
         "Writes admitted to the storage reserve under the NOSPACE alarm.",
     ),
+    (
+        "baton_shard_grants_total",
+        "Shards that this member has granted as the leader.",
+    ),
+    (
+        "baton_shard_revocations_total",
+        "Ownerships that this member has revoked as the leader, after their drain timeout.",
+    ),
     ("baton_lock_granted_total", "Locks granted to lock calls."),
     (
         "baton_lock_cancelled_total",
@@ -492,6 +500,10 @@ const GAUGES: &[(&str, &str)] = &[
     (
         "baton_history_memory_limit_bytes",
         "Memory that history may use; 0 if the memory limit is unknown.",
+    ),
+    (
+        "baton_shards_unowned",
+        "Shards without an owner. Only the leader reports them.",
     ),
     ("baton_lock_waiting", "Lock calls waiting for a lock."),
     ("baton_queue_waiting", "Claim calls waiting for a job."),

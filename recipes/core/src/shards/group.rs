@@ -1,0 +1,373 @@
+//! The leader's copy of a group's keys, and the writes that bring the ownerships in line with the assignment.
+//!
+//! Times are readings of one monotonic clock. They are not stored, so a new leader restarts every timeout, which is always safe.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
+use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1::shard_owner::State;
+use baton_proto::v1::{ShardGroupConfig, ShardOwner, ShardWorker};
+use bytes::Bytes;
+use prost::Message;
+
+use super::assign::{Current, assign};
+use super::keys::{Key, Keys};
+use super::rules::{DEFAULT_DRAIN_TIMEOUT_MS, TEMPORARY, check_config, check_worker, shard_names};
+use super::writes;
+use crate::txn::{delete, when};
+
+/// Maximum number of shards in one transaction, which keeps applying it short.
+const BATCH_MAX: usize = 128;
+
+/// The state of one group.
+#[derive(Debug)]
+pub struct Group {
+    keys: Keys,
+    config: ShardGroupConfig,
+    workers: BTreeMap<String, Worker>,
+    drained: BTreeSet<String>,
+    /// Workers with a stable ID that have left, and whose shards wait for them.
+    absent: BTreeMap<String, Absent>,
+    shards: BTreeMap<String, Shard>,
+    /// Shards that may need a write, now or after a timeout.
+    unsettled: BTreeSet<String>,
+    needs_assignment: bool,
+    due: Option<Duration>,
+}
+
+#[derive(Debug, PartialEq)]
+struct Worker {
+    lease: i64,
+    registration: ShardWorker,
+}
+
+#[derive(Debug)]
+struct Absent {
+    since: Duration,
+    weight: u32,
+}
+
+#[derive(Debug, Default)]
+struct Shard {
+    is_configured: bool,
+    /// ID of the worker that the shard is assigned to.
+    target: Option<String>,
+    last: Option<ShardWorker>,
+    /// At most one, unless a client has written such a key itself.
+    owners: Vec<Ownership>,
+}
+
+#[derive(Debug)]
+struct Ownership {
+    key: Bytes,
+    lease: i64,
+    mod_revision: i64,
+    owner: ShardOwner,
+    /// When this copy learned of the current state.
+    since: Duration,
+}
+
+/// The writes of one step.
+#[derive(Default)]
+struct Batches {
+    /// By worker ID and lease. One transaction never grants to two workers, so that they never share a fencing token.
+    grants: BTreeMap<(String, i64), Vec<RequestOp>>,
+    /// Changes of ownerships, by worker ID and lease.
+    changes: BTreeMap<(String, i64), Vec<RequestOp>>,
+    cleanup: Vec<RequestOp>,
+}
+
+fn millis(millis: u32) -> Duration {
+    Duration::from_millis(millis.into())
+}
+
+impl Group {
+    /// Returns a group without keys.
+    pub fn new(keys: Keys) -> Self {
+        Self {
+            keys,
+            config: ShardGroupConfig::default(),
+            workers: BTreeMap::new(),
+            drained: BTreeSet::new(),
+            absent: BTreeMap::new(),
+            shards: BTreeMap::new(),
+            unsettled: BTreeSet::new(),
+            needs_assignment: false,
+            due: None,
+        }
+    }
+
+    /// Applies the write of `pair`, or with `is_deleted` its deletion. A malformed value counts as a deletion, except that a
+    /// malformed ownership is ended like any other.
+    pub fn apply(&mut self, key: Key<'_>, pair: &KeyValue, is_deleted: bool, now: Duration) {
+        let value = (!is_deleted).then(|| pair.value.clone());
+        match key {
+            Key::Config => self.configure(value.and_then(|it| Message::decode(it).ok())),
+            Key::Worker(id) => {
+                let registration = value.and_then(|it| ShardWorker::decode(it).ok());
+                let is_valid = |it: &ShardWorker| it.id == id && check_worker(it).is_ok();
+                let worker = registration.filter(is_valid).map(|registration| Worker {
+                    lease: pair.lease,
+                    registration,
+                });
+                self.register(id, worker.filter(|it| it.lease != 0), now);
+            }
+            Key::Drained(id) => {
+                self.needs_assignment |= match is_deleted {
+                    true => self.drained.remove(id),
+                    false => self.drained.insert(id.to_owned()),
+                };
+            }
+            Key::Last(shard) => {
+                self.unsettle(shard).last = value.and_then(|it| Message::decode(it).ok());
+            }
+            Key::Owner(shard) => {
+                let owners = &mut self.unsettle(shard).owners;
+                owners.retain(|it| it.key != pair.key);
+                owners.extend(value.map(|value| Ownership {
+                    // A copy, so that the key does not keep the event's buffer alive.
+                    key: Bytes::copy_from_slice(&pair.key),
+                    lease: pair.lease,
+                    mod_revision: pair.mod_revision,
+                    owner: Message::decode(value).unwrap_or_default(),
+                    since: now,
+                }));
+            }
+        }
+        if self.needs_assignment || matches!(key, Key::Owner(_) | Key::Last(_)) {
+            self.due = Some(Duration::ZERO);
+        }
+    }
+
+    fn unsettle(&mut self, shard: &str) -> &mut Shard {
+        self.unsettled.insert(shard.to_owned());
+        self.shards.entry(shard.to_owned()).or_default()
+    }
+
+    fn configure(&mut self, config: Option<ShardGroupConfig>) {
+        self.config = config
+            .filter(|it| check_config(it).is_ok())
+            .unwrap_or_default();
+        for shard in self.shards.values_mut() {
+            shard.is_configured = false;
+        }
+        for name in shard_names(&self.config) {
+            self.shards.entry(name).or_default().is_configured = true;
+        }
+        self.needs_assignment = true;
+    }
+
+    fn register(&mut self, id: &str, worker: Option<Worker>, now: Duration) {
+        if self.workers.get(id) == worker.as_ref() {
+            return;
+        }
+        self.needs_assignment = true;
+        if let Some(worker) = worker {
+            self.absent.remove(id);
+            self.workers.insert(id.to_owned(), worker);
+        } else if let Some(worker) = self.workers.remove(id) {
+            let weight = worker.registration.weight;
+            self.absent
+                .insert(id.to_owned(), Absent { since: now, weight });
+        }
+    }
+
+    /// Restores the assignment from the stored keys. Call it once they have all been [applied](Self::apply).
+    pub fn restore(&mut self, now: Duration) {
+        for shard in self.shards.values_mut() {
+            let is_moving = shard
+                .owners
+                .iter()
+                .any(|it| it.owner.state() != State::Owned);
+            let Some(last) = shard.last.as_ref().filter(|_| !is_moving) else {
+                continue;
+            };
+            shard.target = Some(last.id.clone());
+            if !self.workers.contains_key(&last.id) {
+                let weight = last.weight;
+                self.absent
+                    .insert(last.id.clone(), Absent { since: now, weight });
+            }
+        }
+    }
+
+    /// Returns the time from which a [`step`](Self::step) may have something to do.
+    pub fn due(&self) -> Option<Duration> {
+        self.due
+    }
+
+    /// Makes the next step due at `time`, because a write of the last one has failed.
+    pub fn retry_at(&mut self, time: Duration) {
+        self.due = Some(self.due.map_or(time, |due| due.min(time)));
+    }
+
+    /// Whether the group has no keys left.
+    pub fn is_empty(&self) -> bool {
+        self.shards.is_empty() && self.workers.is_empty() && self.drained.is_empty()
+    }
+
+    /// Returns the number of configured shards without an owner, as of the last step.
+    pub fn unowned(&self) -> usize {
+        let shards = self.unsettled.iter().filter_map(|it| self.shards.get(it));
+        shards
+            .filter(|it| it.is_configured && it.owners.is_empty())
+            .count()
+    }
+
+    /// Returns the transactions to commit next, in any order. `ttl_of` returns the TTL of a lease.
+    pub fn step(&mut self, now: Duration, ttl_of: impl Fn(i64) -> Duration) -> Vec<TxnRequest> {
+        let delay = millis(self.config.rejoin_delay_ms.unwrap_or(0));
+        let before = self.absent.len();
+        self.absent
+            .retain(|id, absent| !id.starts_with(TEMPORARY) && now < absent.since + delay);
+        if std::mem::take(&mut self.needs_assignment) || self.absent.len() < before {
+            self.assign();
+        }
+        self.due = self.absent.values().map(|it| it.since + delay).min();
+        let mut batches = Batches::default();
+        let mut unsettled = std::mem::take(&mut self.unsettled);
+        unsettled.retain(|name| !self.settle(name, now, &ttl_of, &mut batches));
+        self.unsettled = unsettled;
+        let is_gone = |id: &&String| id.starts_with(TEMPORARY) && !self.workers.contains_key(*id);
+        let forget = |id: &String| writes::forget(&self.keys.drained(id), &self.keys.worker(id));
+        batches
+            .cleanup
+            .extend(self.drained.iter().filter(is_gone).map(forget));
+        self.transactions(batches)
+    }
+
+    fn assign(&mut self) {
+        let present = self
+            .workers
+            .iter()
+            .map(|(id, it)| (id, it.registration.weight));
+        let absent = self.absent.iter().map(|(id, it)| (id, it.weight));
+        let eligible = present
+            .chain(absent)
+            .filter(|(id, _)| !self.drained.contains(*id));
+        let eligible: BTreeMap<_, _> = eligible.map(|(id, weight)| (id, weight.max(1))).collect();
+        let (ids, weights): (Vec<_>, Vec<_>) = eligible.into_iter().unzip();
+        let current = |shard: &Shard| Current {
+            worker: shard
+                .target
+                .as_ref()
+                .and_then(|id| ids.binary_search(&id).ok()),
+            is_running: shard.owners.iter().any(|it| {
+                it.owner.state() == State::Owned && shard.target.as_ref() == Some(&it.owner.worker)
+            }),
+        };
+        let configured = self.shards.values().filter(|it| it.is_configured);
+        let before: Vec<_> = configured.map(current).collect();
+        let mut moves = assign(&weights, &before).into_iter().zip(before);
+        for (name, shard) in &mut self.shards {
+            let target = match shard.is_configured.then(|| moves.next()).flatten() {
+                // A shard would stand still with an absent worker, so it moves there only when the worker is back.
+                Some((Some(to), from)) if self.absent.contains_key(ids[to]) => {
+                    from.worker.or(Some(to))
+                }
+                Some((to, _)) => to,
+                None => None,
+            };
+            let target = target.map(|at| ids[at]);
+            if shard.target.as_ref() != target {
+                shard.target = target.cloned();
+            }
+            if !is_settled(shard, &self.workers) {
+                self.unsettled.insert(name.clone());
+            }
+        }
+    }
+
+    /// Adds the writes that a shard needs now. Returns whether it needs none until its keys or its assignment change.
+    fn settle(
+        &mut self,
+        name: &str,
+        now: Duration,
+        ttl_of: impl Fn(i64) -> Duration,
+        batches: &mut Batches,
+    ) -> bool {
+        let Some(shard) = self.shards.get(name) else {
+            return true;
+        };
+        if is_settled(shard, &self.workers) {
+            return true;
+        }
+        if !shard.is_configured && shard.owners.is_empty() {
+            if shard.last.is_none() {
+                self.shards.remove(name);
+                return true;
+            }
+            batches.cleanup.push(delete(&self.keys.last(name)));
+        }
+        let target = shard.target.as_ref().and_then(|id| self.workers.get(id));
+        if let Some(Worker {
+            lease,
+            registration,
+        }) = target.filter(|_| shard.owners.is_empty())
+        {
+            let grants = batches.grants.entry((registration.id.clone(), *lease));
+            grants
+                .or_default()
+                .push(writes::grant(&self.keys, name, registration, *lease));
+        }
+        let drain_timeout = self
+            .config
+            .drain_timeout_ms
+            .unwrap_or(DEFAULT_DRAIN_TIMEOUT_MS);
+        for ownership in shard.owners.iter().filter(|it| !it.is_for(target)) {
+            let (wait, next) = match ownership.owner.state() {
+                State::Owned => (Duration::ZERO, Some(State::Releasing)),
+                State::Releasing => (millis(drain_timeout), Some(State::Revoked)),
+                // Every deadline was promised before the revocation, and for less than one TTL.
+                State::Revoked => (ttl_of(ownership.lease), None),
+            };
+            let due = ownership.since + wait;
+            if now < due {
+                self.due = Some(self.due.map_or(due, |other| other.min(due)));
+                continue;
+            }
+            let next = next.map(|state| ShardOwner {
+                state: state.into(),
+                ..ownership.owner.clone()
+            });
+            let write = writes::advance(&ownership.key, ownership.mod_revision, next.as_ref());
+            let changes = batches
+                .changes
+                .entry((ownership.owner.worker.clone(), ownership.lease));
+            changes.or_default().push(write);
+        }
+        false
+    }
+
+    fn transactions(&self, batches: Batches) -> Vec<TxnRequest> {
+        let mut all = Vec::new();
+        for ((id, lease), ops) in &batches.grants {
+            let grant =
+                |ops: &[RequestOp]| vec![writes::for_worker(&self.keys, id, *lease, ops.to_vec())];
+            all.extend(ops.chunks(BATCH_MAX).map(grant));
+        }
+        for ((id, lease), ops) in &batches.changes {
+            let notify = [writes::for_worker(&self.keys, id, *lease, Vec::new())];
+            all.extend(ops.chunks(BATCH_MAX).map(|ops| [ops, &notify].concat()));
+        }
+        all.extend(batches.cleanup.chunks(BATCH_MAX).map(<[_]>::to_vec));
+        all.into_iter().map(|ops| when(Vec::new(), ops)).collect()
+    }
+}
+
+impl Ownership {
+    /// Whether this is an undisputed ownership of `worker`'s current session.
+    fn is_for(&self, worker: Option<&Worker>) -> bool {
+        self.owner.state() == State::Owned
+            && worker.is_some_and(|it| {
+                (it.lease, &it.registration.id) == (self.lease, &self.owner.worker)
+            })
+    }
+}
+
+fn is_settled(shard: &Shard, workers: &BTreeMap<String, Worker>) -> bool {
+    let target = shard.target.as_ref().and_then(|id| workers.get(id));
+    matches!(&shard.owners[..], [only] if only.is_for(target))
+}

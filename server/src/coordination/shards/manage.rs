@@ -1,0 +1,194 @@
+//! The calls of an operator: configuring, inspecting, draining and deleting.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_recipes_core::priority::Priority;
+use baton_recipes_core::shards::{self, Key, Keys};
+use baton_recipes_core::txn::{self, compare_and_swap};
+use bytes::Bytes;
+use prost::Message;
+use tokio::task::consume_budget;
+
+use super::{config_of, existing_config, owner_of, read_internally};
+use crate::base::feature_level::WITH_SESSIONS;
+use crate::coordination::dedup::with_note;
+use crate::coordination::{Coordinator, read};
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+
+/// Maximum number of groups in one page.
+const PAGE_MAX: usize = 1000;
+
+pub(crate) async fn set(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::SetShardGroupRequest,
+) -> Result<pb::SetShardGroupResponse, RpcError> {
+    let keys = Keys::new(&request.group)?;
+    let change = request.config.unwrap_or_default();
+    let has_shards = change.count > 0 || !change.names.is_empty();
+    if has_shards {
+        shards::check_config(&change)?;
+    }
+    coordinator.core().read_barrier().await?;
+    // An older leader would assign nothing.
+    if !coordinator.has_level(WITH_SESSIONS) {
+        return Err(RpcError::SessionsUnsupported);
+    }
+    loop {
+        let stored = read(coordinator, caller, &keys.config()).await?;
+        let before = stored.as_ref().map(config_of).unwrap_or_default();
+        let shards = if has_shards { &change } else { &before };
+        let config = pb::ShardGroupConfig {
+            drain_timeout_ms: change.drain_timeout_ms.or(before.drain_timeout_ms),
+            rejoin_delay_ms: change.rejoin_delay_ms.or(before.rejoin_delay_ms),
+            ..shards.clone()
+        };
+        if stored.is_some() && (request.create_only || config == before) {
+            return Ok(pb::SetShardGroupResponse { changed: false });
+        }
+        if stored.is_none() && !has_shards {
+            return Err(RpcError::ShardGroupNotFound(keys.name().into()));
+        }
+        let revision = stored.map_or(0, |stored| stored.mod_revision);
+        let swap = compare_and_swap(&keys.config(), revision, config.encode_to_vec().into());
+        let response = pb::SetShardGroupResponse { changed: true };
+        let caller = with_note(caller, &response);
+        if coordinator.rpc.write(&caller, swap).await?.succeeded {
+            return Ok(response);
+        }
+    }
+}
+
+pub(crate) async fn get(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::GetShardGroupRequest,
+) -> Result<pb::ShardGroupInfo, RpcError> {
+    let (core, keys) = (coordinator.core(), Keys::new(&request.group)?);
+    core.read_barrier().await?;
+    let (found, _) = scan::range(core, caller, &txn::prefix(&keys.root())).await?;
+    let mut info = pb::ShardGroupInfo::default();
+    let mut workers: BTreeMap<String, pb::ShardWorkerInfo> = BTreeMap::new();
+    for pair in &found.kvs {
+        match shards::parse(&pair.key).map(|(_, key)| key) {
+            Some(Key::Config) => info.config = Some(config_of(pair)),
+            Some(Key::Worker(id)) => {
+                let worker = workers.entry(id.to_owned()).or_default();
+                worker.worker = Message::decode(pair.value.clone()).ok();
+                worker.session = pair.lease;
+            }
+            Some(Key::Drained(id)) => workers.entry(id.to_owned()).or_default().draining = true,
+            Some(Key::Owner(_)) => info.owners.extend(owner_of(pair)),
+            Some(Key::Last(_)) | None => {}
+        }
+        consume_budget().await;
+    }
+    let Some(config) = &info.config else {
+        return Err(RpcError::ShardGroupNotFound(keys.name().into()));
+    };
+    let mut unowned: BTreeSet<_> = shards::shard_names(config)
+        .take(shards::SHARDS_MAX)
+        .collect();
+    for owner in &info.owners {
+        unowned.remove(&owner.shard);
+        workers.entry(owner.worker.clone()).or_default().shards += 1;
+    }
+    info.unowned = unowned.len() as u32;
+    for (id, mut worker) in workers {
+        worker.worker.get_or_insert_default().id = id;
+        info.workers.push(worker);
+    }
+    if !request.with_owners {
+        info.owners.clear();
+    }
+    Ok(info)
+}
+
+/// Lists the groups that the caller may read, skipping from one group to the next.
+pub(crate) async fn list(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ListShardGroupsRequest,
+) -> Result<pb::ListShardGroupsResponse, RpcError> {
+    let core = coordinator.core();
+    core.read_barrier().await?;
+    let mut rest = RangeRequest {
+        limit: 1,
+        keys_only: true,
+        ..txn::prefix(&Bytes::from_static(shards::PREFIX.as_bytes()))
+    };
+    if !request.after.is_empty() {
+        rest.key = txn::prefix_end(&Keys::new(&request.after)?.root());
+    }
+    let mut response = pb::ListShardGroupsResponse::default();
+    while let Some(first) = read_internally(core, rest.clone()).await?.0.pop() {
+        let keys = shards::parse(&first.key).and_then(|(name, _)| Keys::new(name).ok());
+        let Some(keys) = keys else {
+            rest.key = [&first.key[..], b"\0"].concat().into();
+            continue;
+        };
+        if response.groups.len() == PAGE_MAX {
+            response.next = response.groups.last().cloned().unwrap_or_default();
+            break;
+        }
+        match read(coordinator, caller, &keys.config()).await {
+            Ok(Some(_)) => response.groups.push(keys.name().to_owned()),
+            Ok(None) | Err(RpcError::PermissionDenied) => {}
+            Err(error) => return Err(error),
+        }
+        rest.key = txn::prefix_end(&keys.root());
+    }
+    Ok(response)
+}
+
+pub(crate) async fn delete(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::DeleteShardGroupRequest,
+) -> Result<pb::DeleteShardGroupResponse, RpcError> {
+    let txn = shards::delete_group(&Keys::new(&request.group)?);
+    let written = coordinator
+        .rpc
+        .write_planned(caller, txn, Priority::Release, 0);
+    match written.await?.response.succeeded {
+        true => Ok(pb::DeleteShardGroupResponse {}),
+        false => Err(RpcError::ShardGroupInUse),
+    }
+}
+
+pub(crate) async fn drain(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::DrainShardWorkerRequest,
+) -> Result<pb::DrainShardWorkerResponse, RpcError> {
+    let keys = Keys::new(&request.group)?;
+    shards::check_worker_id(&request.worker)?;
+    existing_config(coordinator, caller, &keys).await?;
+    let (rpc, key) = (&coordinator.rpc, keys.drained(&request.worker));
+    let is_member = read(coordinator, caller, &keys.worker(&request.worker))
+        .await?
+        .is_some();
+    let response = pb::DrainShardWorkerResponse { is_member };
+    let caller = with_note(caller, &response);
+    if request.undo {
+        let delete = DeleteRangeRequest {
+            key,
+            ..Default::default()
+        };
+        rpc.write(&caller, delete).await?;
+    } else {
+        rpc.write(
+            &caller,
+            PutRequest {
+                key,
+                ..Default::default()
+            },
+        )
+        .await?;
+    }
+    Ok(response)
+}

@@ -1,0 +1,163 @@
+//! The calls of a worker: joining, SyncShards and ReleaseShards.
+
+use std::time::Duration;
+
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_proto::v1::shard_owner::State as Ownership;
+use baton_recipes_core::priority::Priority;
+use baton_recipes_core::session::after_drift;
+use baton_recipes_core::shards::{self, Keys, WORKERS_MAX};
+use baton_state_machine::{KeyRange, State};
+use bytes::Bytes;
+use tokio::task::consume_budget;
+use tokio::time::timeout;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::owner_of;
+use crate::base::clock::uptime;
+use crate::base::core_thread;
+use crate::coordination::Coordinator;
+use crate::coordination::client_session::{check_session, millis};
+use crate::coordination::presence::Presence;
+use crate::coordination::session::{RENEWALS_PER_TTL, safe_after_renewal};
+use crate::coordination::wait_queue::{ChangeListener, keys_under};
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+
+/// Maximum number of shards that one transaction releases.
+const RELEASE_BATCH_MAX: usize = 256;
+
+/// Validates a request to join `group`, and returns the registration to write. Concurrent joins can exceed the limit by a few.
+pub(crate) fn admit(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    group: &str,
+    request: &pb::AcquireRequest,
+) -> Result<Presence, RpcError> {
+    let invalid = |why: &str| RpcError::InvalidShardRequest(why.into());
+    let worker = request
+        .worker
+        .as_ref()
+        .ok_or_else(|| invalid("a `shard_group` needs a `worker`"))?;
+    let has_other_options = request.read
+        || request.instance.is_some()
+        || (request.permits, request.limit) != (0, 0)
+        || !(request.also.is_empty() && request.member.is_empty() && request.value.is_empty());
+    if has_other_options {
+        return Err(invalid(
+            "a `shard_group` takes no options other than `worker`",
+        ));
+    }
+    let keys = Keys::new(group)?;
+    let presence = Presence::shard_worker(&keys, worker)?;
+    let state = coordinator.core().state().read();
+    // The leader attaches ownerships to the session, which the caller could not renew without permission on them.
+    state.may_write(Some(caller), &keys.owners().0)?;
+    let (start, end) = keys.workers();
+    let is_full = state.count_keys(&KeyRange::new(start, end)) >= WORKERS_MAX;
+    match is_full && state.create_revision(&presence.key).is_none() {
+        true => Err(RpcError::TooManyWorkers),
+        false => Ok(presence),
+    }
+}
+
+/// A session's keys in one group, at one revision.
+struct Snapshot {
+    ownerships: Vec<Bytes>,
+    is_member: bool,
+    /// Never 0.
+    version: u64,
+}
+
+impl Snapshot {
+    fn of(state: &State, keys: &Keys, worker: &str, lease: i64) -> Self {
+        let prefix = keys.owners().0;
+        let ownerships: Vec<_> = keys_under(state, lease, prefix).cloned().collect();
+        let is_member = state.lease_of(&keys.worker(worker)) == Some(lease);
+        let mut digest = Xxh3::new();
+        digest.update(&[is_member.into()]);
+        for key in &ownerships {
+            digest.update(key);
+            digest.update(&state.mod_revision(key).unwrap_or(0).to_le_bytes());
+        }
+        Self {
+            ownerships,
+            is_member,
+            version: digest.digest().max(1),
+        }
+    }
+}
+
+/// Waits for news, then returns the worker's shards and extends their deadline.
+pub(crate) async fn sync(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::SyncShardsRequest,
+) -> Result<pb::SyncShardsResponse, RpcError> {
+    let (core, arrived_at) = (coordinator.core(), uptime());
+    let (keys, lease) = (Keys::new(&request.group)?, check_session(request.session)?);
+    shards::check_worker_id(&request.worker)?;
+    core.state()
+        .read()
+        .may_write(Some(caller), &keys.owners().0)?;
+    core_thread::leave_if_many_keys(core.state(), lease).await;
+    let snapshot = || Snapshot::of(&core.state().read(), &keys, &request.worker, lease);
+    let news = ChangeListener::of_keys(core, [keys.worker(&request.worker)]);
+    let ttl = || core.lease_view().ttl(lease);
+    let wait_max = ttl().unwrap_or_default() / RENEWALS_PER_TTL;
+    let wait = Duration::from_millis(request.wait_ms.into()).min(wait_max);
+    let changed = async {
+        while snapshot().version == request.version {
+            news.next().await;
+        }
+    };
+    let _ = timeout(wait, changed).await;
+    // A revocation that the read misses commits after this moment, and the leader then waits for one TTL.
+    let waited = uptime().saturating_sub(arrived_at);
+    core.read_barrier().await?;
+    core.state()
+        .read()
+        .may_write(Some(caller), &keys.owners().0)?;
+    let snapshot = snapshot();
+    let safe = after_drift(waited) + safe_after_renewal(ttl().ok_or(RpcError::LeaseNotFound)?);
+    let mut response = pb::SyncShardsResponse {
+        shards: Vec::new(),
+        version: snapshot.version,
+        unchanged: snapshot.version == request.version,
+        is_member: snapshot.is_member,
+        safe_ms: millis(safe),
+    };
+    if response.unchanged {
+        return Ok(response);
+    }
+    for key in snapshot.ownerships {
+        let owner = scan::pair(core, &key).await?.as_ref().and_then(owner_of);
+        let is_own = |it: &pb::ShardOwner| it.worker == request.worker && it.session == lease;
+        if let Some(owner) = owner.filter(|it| is_own(it) && it.state() != Ownership::Revoked) {
+            response.shards.push(pb::OwnedShard {
+                release_requested: owner.state() == Ownership::Releasing,
+                shard: owner.shard,
+                fencing_token: owner.fencing_token,
+                key,
+            });
+        }
+        consume_budget().await;
+    }
+    Ok(response)
+}
+
+pub(crate) async fn release(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ReleaseShardsRequest,
+) -> Result<pb::ReleaseShardsResponse, RpcError> {
+    let (keys, lease) = (Keys::new(&request.group)?, check_session(request.session)?);
+    shards::check_release(&request.shards)?;
+    for batch in request.shards.chunks(RELEASE_BATCH_MAX) {
+        let batch = batch.iter().map(|it| (it.shard.as_str(), it.fencing_token));
+        let (rpc, txn) = (&coordinator.rpc, shards::release(&keys, lease, batch));
+        rpc.write_planned(caller, txn, Priority::Release, 0).await?;
+    }
+    Ok(pb::ReleaseShardsResponse {})
+}
