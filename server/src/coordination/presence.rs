@@ -4,14 +4,16 @@ use baton_proto::etcdserverpb::{PutRequest, RangeRequest};
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::discovery::{self, Record};
-use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::keys::taken_over;
+use baton_recipes_core::{shards, txn};
 use baton_state_machine::State;
 use bytes::Bytes;
+use prost::Message;
 
 use super::wait_queue::{ChangeListener, Claim, KeyRef};
 use super::{Coordinator, check_name, check_segment};
 use crate::base::core_thread::pausable;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
@@ -30,7 +32,9 @@ pub(crate) struct Registration {
     /// The registration lasts while the key is attached to this lease. Other clients may change the value, for example to
     /// drain an instance.
     lease: i64,
-    pub(crate) claim: Claim,
+    /// Revision of the write that registered the key. Resuming keeps it.
+    pub(crate) fencing_token: i64,
+    claim: Claim,
     key_ref: KeyRef,
     is_instance: bool,
 }
@@ -73,6 +77,18 @@ impl Presence {
         })
     }
 
+    pub(crate) fn shard_worker(
+        keys: &shards::Keys,
+        worker: &pb::ShardWorker,
+    ) -> Result<Self, RpcError> {
+        shards::check_worker(worker)?;
+        Ok(Self {
+            key: keys.worker(&worker.id),
+            value: worker.encode_to_vec().into(),
+            drained_value: None,
+        })
+    }
+
     pub(crate) fn is_instance(&self) -> bool {
         self.drained_value.is_some()
     }
@@ -84,13 +100,14 @@ impl Presence {
         drained_value.unwrap_or(&self.value).clone()
     }
 
-    /// Writes the key and returns its mod revision.
+    /// Writes the key and returns its mod revision. An update is skipped unless the key has this lease and another value.
     async fn write(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         lease: i64,
-    ) -> Result<i64, RpcError> {
+        is_update: bool,
+    ) -> Result<Option<i64>, RpcError> {
         let (core, key) = (coordinator.core(), &self.key);
         let read = RangeRequest {
             key: key.clone(),
@@ -101,7 +118,10 @@ impl Presence {
         loop {
             let stored = scan::pair(core, key).await?.unwrap_or_default();
             let value = self.value_replacing(&stored.value);
-            let header = if self.is_instance() && may_compare {
+            if is_update && (stored.lease != lease || stored.value == value) {
+                return Ok(None);
+            }
+            let header = if (self.is_instance() || is_update) && may_compare {
                 let unchanged = txn::if_modified(key, stored.mod_revision);
                 let swap = txn::when(vec![unchanged], vec![txn::put(key, value, lease)]);
                 let response = coordinator.rpc.write(caller, swap).await?;
@@ -118,7 +138,7 @@ impl Presence {
                 };
                 coordinator.rpc.write(caller, put).await?.header
             };
-            return Ok(header.map_or(0, |header| header.revision));
+            return Ok(Some(header.map_or(0, |header| header.revision)));
         }
     }
 
@@ -132,21 +152,96 @@ impl Presence {
         let (coordinator, caller, presence) = (coordinator.clone(), caller.clone(), self.clone());
         // A separate task, so that the key is deleted again if the call is cancelled during the write.
         let putting = tokio::spawn(pausable(async move {
-            let mod_revision = presence.write(&coordinator, &caller, lease).await?;
-            let claim = Claim {
-                create_revision: mod_revision,
-                mod_revision,
-                held_before: false,
-            };
-            Ok(Registration {
-                lease,
-                claim,
-                key_ref: coordinator.wait_queues.own(&presence.key, claim),
-                is_instance: presence.is_instance(),
-                key: presence.key,
-            })
+            let written = presence.write(&coordinator, &caller, lease, false).await?;
+            let mod_revision = written.expect("only an update is skipped");
+            Ok(presence.adopt(&coordinator, lease, mod_revision, mod_revision))
         }));
         putting.await.unwrap_or(Err(RpcError::Stopped))
+    }
+
+    /// Takes over the registration with this lease and fencing token, and updates its value. Returns `None` if it has ended.
+    pub(crate) async fn resume(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        lease: i64,
+        fencing_token: i64,
+    ) -> Result<Option<Registration>, RpcError> {
+        let (coordinator, caller, presence) = (coordinator.clone(), caller.clone(), self.clone());
+        // A separate task, as in `register`.
+        let resuming = tokio::spawn(pausable(async move {
+            let core = coordinator.core();
+            let Some(taken_at) = take_over(core, &presence.key, lease, fencing_token).await? else {
+                return Ok(None);
+            };
+            let mut registration = presence.adopt(&coordinator, lease, fencing_token, taken_at);
+            if let Some(written_at) = presence.write(&coordinator, &caller, lease, true).await? {
+                registration.written(written_at);
+            }
+            Ok(Some(registration))
+        }));
+        resuming.await.unwrap_or(Err(RpcError::Stopped))
+    }
+
+    /// Makes the calling `Hold` the owner of the key, which it has written at `mod_revision`.
+    fn adopt(
+        &self,
+        coordinator: &Coordinator,
+        lease: i64,
+        fencing_token: i64,
+        mod_revision: i64,
+    ) -> Registration {
+        let claim = Claim {
+            create_revision: mod_revision,
+            mod_revision,
+            held_before: false,
+        };
+        Registration {
+            key: self.key.clone(),
+            lease,
+            fencing_token,
+            claim,
+            key_ref: coordinator.wait_queues.own(&self.key, claim),
+            is_instance: self.is_instance(),
+        }
+    }
+}
+
+/// Takes a registration over from the call that has it, and returns the revision. Returns `None` if the registration has ended.
+///
+/// A later registration by the same session leaves the key's lease and create revision unchanged, but writes an empty
+/// [marker](taken_over). A resumption stores its token in the marker, so that the next resumption can tell the two apart.
+async fn take_over(
+    core: &Core,
+    key: &Bytes,
+    lease: i64,
+    token: i64,
+) -> Result<Option<i64>, RpcError> {
+    let (marker_key, resumed) = (taken_over(key), Bytes::from(token.to_string()));
+    loop {
+        let stored = scan::pair(core, key).await?.unwrap_or_default();
+        let marker = scan::pair(core, &marker_key).await?.unwrap_or_default();
+        let is_current = stored.lease == lease
+            && (stored.create_revision..=stored.mod_revision).contains(&token)
+            && (marker.mod_revision < token || marker.value == resumed);
+        if !is_current {
+            return Ok(None);
+        }
+        let unchanged = vec![
+            txn::if_modified(key, stored.mod_revision),
+            txn::if_modified(&marker_key, marker.mod_revision),
+        ];
+        // Rewriting the key cancels a pending deletion by the previous call.
+        let writes = vec![
+            txn::put(&marker_key, resumed.clone(), lease),
+            txn::put(key, stored.value, lease),
+        ];
+        let committed = core
+            .propose(INTERNAL_CALLER, txn::when(unchanged, writes))
+            .await?;
+        if committed.response.succeeded {
+            return Ok(Some(committed.revision));
+        }
     }
 }
 
@@ -172,9 +267,7 @@ impl Registration {
                 // The lease is unchanged, but the key now belongs to the call that resumed the registration.
                 return self.key_ref.keep();
             }
-            // The deletion on drop compares the mod revision, so keep it current.
-            self.claim.mod_revision = mod_revision;
-            self.key_ref.entered(self.claim);
+            self.written(mod_revision);
             if self.is_instance
                 && let Ok(is_draining) = is_draining(core, &self.key).await
                 && self.changed(&core.state().read()).is_some()
@@ -183,6 +276,12 @@ impl Registration {
             }
             changes.next().await;
         }
+    }
+
+    /// Records a write of the key, because the deletion on drop compares the mod revision.
+    fn written(&mut self, mod_revision: i64) {
+        self.claim.mod_revision = mod_revision;
+        self.key_ref.entered(self.claim);
     }
 
     /// Returns the key's mod revision if the key is still attached to the lease.

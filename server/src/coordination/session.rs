@@ -65,18 +65,13 @@ impl Session {
         self.until.lock().saturating_sub(uptime())
     }
 
-    /// Returns how long the lease is certain to live, counted from when a client sent a renewal.
-    pub(crate) fn safe_after_renewal(&self) -> Duration {
-        deadline(Duration::ZERO, self.ttl)
-    }
-
     /// Time until the lease can expire if it is not renewed: [`safe_for`](Self::safe_for) without the margin for clock drift.
     pub(crate) fn expires_in(&self) -> Duration {
         (*self.until.lock() + margin(self.ttl)).saturating_sub(uptime())
     }
 
     /// Keeps the lease alive, calling `renewed` after each renewal. Returns the reason when the lease is lost.
-    pub(crate) async fn keep(&self, coordinator: &Coordinator, renewed: impl Fn()) -> &'static str {
+    pub(crate) async fn keep(&self, coordinator: &Coordinator, renewed: impl Fn()) -> Ended {
         let interval = self.ttl / RENEWALS_PER_TTL;
         loop {
             // The interval counts from when the last renewal was sent, so that a slow response does not delay the next one.
@@ -92,22 +87,33 @@ impl Session {
                     *self.until.lock() = deadline(sent_at, self.ttl);
                     renewed();
                 }
-                Ok(Ok(_)) => return ENDED,
+                Ok(Ok(_)) => return Ended::Expired,
                 Ok(Err(error)) => {
                     tracing::debug!(lease = self.lease, ?error, "cannot renew a lease; retrying");
                     sleep(interval.min(self.safe_for() / 2)).await;
                 }
-                Err(_) => return "its lease could not be renewed in time",
+                Err(_) => return Ended::RenewalFailed,
             }
         }
     }
 }
 
-/// The reason reported for a hold whose lease no longer exists.
-pub(crate) const ENDED: &str = "its lease has expired, or somebody revoked it";
+/// Why the server stopped renewing a lease.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ended {
+    /// The lease no longer exists.
+    Expired,
+    /// No renewal succeeded before the deadline.
+    RenewalFailed,
+}
+
+/// Returns how long a lease with this TTL is certain to live, counted from when a renewal was sent.
+pub(super) fn safe_after_renewal(ttl: Duration) -> Duration {
+    ttl.saturating_sub(margin(ttl))
+}
 
 fn deadline(sent_at: Duration, ttl: Duration) -> Duration {
-    sent_at + ttl.saturating_sub(margin(ttl))
+    sent_at + safe_after_renewal(ttl)
 }
 
 /// Capped, because a `Hold` can have a TTL below a second.

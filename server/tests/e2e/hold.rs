@@ -13,7 +13,7 @@ use baton_proto::v1::instance::Status;
 use baton_proto::v1::{
     ArriveAtLatchRequest, AskToReleaseRequest, AskToReleaseResponse, CountRequest,
     FindServiceRequest, FollowRequest, HandOverRequest, Held, HoldRequest, HoldResponse, Instance,
-    ProclaimRequest, PushJobRequest, Wait, WaitAtLatchRequest, Waiting, WhyRequest,
+    Lost, ProclaimRequest, PushJobRequest, Wait, WaitAtLatchRequest, Waiting, WhyRequest,
     ask_to_release_request, hand_over_request, proclaim_request, why_request,
 };
 use baton_test_cluster::client::Client;
@@ -104,12 +104,17 @@ impl Call {
         }
     }
 
-    pub async fn lost(mut self) -> String {
+    /// Returns the text of the loss that ends the call.
+    pub async fn lost(self) -> String {
+        self.loss().await.reason
+    }
+
+    pub async fn loss(mut self) -> Lost {
         let Event::Lost(lost) = self.event().await else {
             panic!("the hold was not lost");
         };
         assert_eq!(self.next().await.expect("no error"), None);
-        lost.reason
+        lost
     }
 }
 

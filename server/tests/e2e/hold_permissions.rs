@@ -151,7 +151,7 @@ async fn a_revoked_permission_ends_the_call_but_keeps_the_promised_time() {
     let waiting = waiter.next().await.unwrap().unwrap();
     assert!(matches!(waiting.event, Some(Event::Waiting(_))));
     server.revoke_role(USER).await;
-    assert!(holder.lost().await.contains("permission"));
+    assert_eq!(holder.loss().await.code(), v1::lost::Code::PermissionDenied);
     let error = waiter.next().await.unwrap_err();
     assert_eq!(error.code(), Code::PermissionDenied);
     let place = format!("k/lock/{:x}", waiting.session);

@@ -33,10 +33,12 @@ impl Hold {
             attempts,
             ..QueueClaim::default()
         };
-        // If the session is already queued, own its key so that it is deleted with this call.
-        let is_queued = coordinator
-            .wait_queues
-            .any_exists(&self.target.positions(lease, 0));
+        // If the session is already queued, own its key so that it is deleted with this call. A resumed token that is not that
+        // of a claim must be that of this key, or else the call must not claim a job.
+        let is_queued = self.resumed != 0
+            || coordinator
+                .wait_queues
+                .any_exists(&self.target.positions(lease, 0));
         let waiter = match is_queued {
             true => Some(self.enter().await?),
             false => None,
@@ -83,7 +85,7 @@ impl Hold {
 
     /// Resumes only the job with the call's fencing token: the session's other jobs belong to other calls.
     async fn resume_job(&self, queue: &Queue) -> Result<Option<ClaimedJob>, RpcError> {
-        if !self.is_joined || self.resumed <= 0 {
+        if self.resumed <= 0 {
             return Ok(None);
         }
         let coordinator = &self.coordinator;

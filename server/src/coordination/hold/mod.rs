@@ -4,6 +4,8 @@
 //! [`Retention`].
 
 mod job;
+mod loss;
+mod resume;
 mod target;
 
 use std::convert::Infallible;
@@ -28,7 +30,7 @@ use super::job_queue::ClaimedJob;
 use super::presence::Registration;
 use super::release_requests::ReleaseRequests;
 use super::retention::Retention;
-use super::session::{ENDED, Session};
+use super::session::Session;
 use super::wait_queue::{self, Position, WaitError, Waiter};
 use super::{Coordinator, run_once};
 use crate::base::chaos::{Mutant, planted};
@@ -36,6 +38,7 @@ use crate::base::clock::uptime;
 use crate::base::core_thread::pausable;
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
+use loss::Loss;
 
 pub(super) use target::Target;
 
@@ -43,7 +46,6 @@ pub(super) use target::Target;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval grows by one step for each this many waiters ahead, which keeps the timers of a long queue cheap.
 const WAITERS_PER_INTERVAL: usize = 1000;
-const DENIED: &str = "the user was deleted or no longer has permission for this hold";
 
 pub(crate) type Responses = mpsc::Sender<Result<pb::HoldResponse, Status>>;
 
@@ -67,7 +69,7 @@ pub(crate) struct Hold {
     time_limit_at: OnceLock<Duration>,
     /// Fencing token of the hold being resumed, or 0 for a new request.
     resumed: i64,
-    /// 0 until the call has joined a queue.
+    /// 0 until a new request has joined a queue.
     fencing_token: AtomicI64,
     /// Whether the registered instance is draining.
     is_draining: AtomicBool,
@@ -99,16 +101,9 @@ impl Acquired {
         match self {
             Self::Waiter(waiter) => waiter.create_revision,
             Self::Claim(held) => held.job.fencing_token,
-            Self::Registration(registration) => registration.claim.create_revision,
+            Self::Registration(registration) => registration.fencing_token,
         }
     }
-}
-
-fn lost(reason: &str) -> Event {
-    Event::Lost(pb::Lost {
-        reason: reason.to_owned(),
-        ..pb::Lost::default()
-    })
 }
 
 /// Returns how often a waiter with this many others ahead of it checks its position.
@@ -142,6 +137,9 @@ impl Hold {
         let task = run_once::Task::open(&coordinator, &caller, &request).await?;
         let target = Target::parse(&mut request)?;
         let is_joined = request.session != 0;
+        if request.fencing_token != 0 && !is_joined {
+            return Err(RpcError::TokenWithoutSession);
+        }
         if is_joined {
             // This member must have applied the session's existing keys.
             coordinator.core().read_barrier().await?;
@@ -172,7 +170,7 @@ impl Hold {
             began,
             time_limit_at: OnceLock::new(),
             resumed: request.fencing_token,
-            fencing_token: AtomicI64::new(0),
+            fencing_token: AtomicI64::new(request.fencing_token),
             is_draining: AtomicBool::new(false),
             held_keys: OnceLock::new(),
             retention: Mutex::default(),
@@ -231,8 +229,8 @@ impl Hold {
             biased;
             () = responses.closed() => None,
             error = end => Some(Err(error)),
-            reason = self.session.keep(&self.coordinator, renewed) => Some(Ok(lost(reason))),
-            denied = pausable(self.until_denied()) => Some(denied.map(lost)),
+            ended = self.session.keep(&self.coordinator, renewed) => Some(Ok(Loss::from(ended).into())),
+            denied = pausable(self.until_denied()) => Some(denied.map(Event::from)),
             ended = pausable(self.run(&responses)) => Some(ended),
         };
         let last = ended.map(|ended| Ok(self.response(Some(ended?))));
@@ -248,14 +246,14 @@ impl Hold {
     /// Serves the hold, and returns its last event.
     async fn run(&self, responses: &Responses) -> Result<Event, RpcError> {
         let Some(task) = &self.task else {
-            return self.hold(responses).await.map(lost);
+            return self.hold(responses).await.map(Event::from);
         };
         let ended = Box::pin(task.run(self.hold(responses))).await?;
-        Ok(ended.map_or_else(lost, Event::Completed))
+        Ok(ended.map_or_else(Event::from, Event::Completed))
     }
 
     /// Resolves when the caller loses write permission on the hold's keys, and with it the right to renew them.
-    async fn until_denied(&self) -> Result<&'static str, RpcError> {
+    async fn until_denied(&self) -> Result<Loss, RpcError> {
         let denied = self.coordinator.until_denied(|state| {
             let keys = self.held_keys.get().cloned();
             let keys = keys.unwrap_or_else(|| self.target.keys(self.session.lease));
@@ -266,7 +264,7 @@ impl Hold {
         let keys = self.held_keys.get().ok_or(error)?;
         // The holder did not release and may learn of the loss late, so keep the keys for the time that it was promised.
         self.retain(keys);
-        Ok(DENIED)
+        Ok(Loss::DENIED)
     }
 
     /// Keeps the retained keys until every `safe_until_ms` that the client was given has passed.
@@ -308,14 +306,18 @@ impl Hold {
     }
 
     /// Acquires the target and holds it for as long as its keys exist. Returns the reason for the loss.
-    async fn hold(&self, responses: &Responses) -> Result<&'static str, RpcError> {
+    async fn hold(&self, responses: &Responses) -> Result<Loss, RpcError> {
         let waiting = Waiting::new(self.target.kind());
         let mut held = match self.acquire(responses).await {
             Ok(held) => held,
             Err(error) => {
                 waiting.failed(&error);
                 return match error {
-                    RpcError::MutexExpired | RpcError::ElectionExpired => Ok(self.loss_reason()),
+                    RpcError::MutexExpired | RpcError::ElectionExpired => {
+                        // A failed resumption must not retain the keys of another hold of its session.
+                        self.retention.lock().take();
+                        Ok(self.loss().await)
+                    }
                     error => Err(error),
                 };
             }
@@ -324,7 +326,7 @@ impl Hold {
             && Box::pin(task.result()).await?.is_some()
         {
             // `run` sends the result instead.
-            return Ok("the task has completed");
+            return Ok(Loss::TASK_COMPLETED);
         }
         let time_limit = self.time_limit()?;
         if let Some(time_limit) = time_limit {
@@ -375,7 +377,7 @@ impl Hold {
                     }
                 };
                 registration.until_ended(&self.coordinator, report).await;
-                return Ok(self.loss_reason());
+                return Ok(self.loss().await);
             }
         }
         let excuse = async {
@@ -386,8 +388,8 @@ impl Hold {
         };
         tokio::select! {
             biased;
-            () = wait_queues.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss_reason()),
-            () = sleep_or_pending(time_limit) => Ok("its time limit is over"),
+            () = wait_queues.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss().await),
+            () = sleep_or_pending(time_limit) => Ok(Loss::TIME_LIMIT),
             error = self.forward_release_requests(responses, fencing_token) => Err(error),
             never = excuse => match never {},
         }
@@ -409,20 +411,6 @@ impl Hold {
         }
     }
 
-    /// Returns the reason for the `Lost` event. Clients have only this text to tell the causes apart, so it must not change.
-    fn loss_reason(&self) -> &'static str {
-        let state = self.coordinator.core().state().read();
-        match (state.lease(self.session.lease), &self.target) {
-            (None, _) => ENDED,
-            (Some(_), Target::Job { .. }) => "the job was acknowledged, or somebody took it away",
-            (Some(_), Target::Presence(_)) => "somebody else has taken its place, or removed it",
-            (Some(_), Target::Leadership { .. }) => {
-                "it was handed over, or somebody else released it"
-            }
-            (Some(_), _) => "somebody else released it",
-        }
-    }
-
     async fn acquire(&self, responses: &Responses) -> Result<Acquired, RpcError> {
         let (coordinator, caller, lease) = (&self.coordinator, &self.caller, self.session.lease);
         if let Target::Job { queue, attempts } = &self.target {
@@ -430,6 +418,14 @@ impl Hold {
             return Ok(Acquired::Claim(Box::new(job)));
         }
         if let Target::Presence(presence) = &self.target {
+            if self.resumed != 0 {
+                let resumed = presence
+                    .resume(coordinator, caller, lease, self.resumed)
+                    .await?;
+                return resumed
+                    .map(Acquired::Registration)
+                    .ok_or(RpcError::MutexExpired);
+            }
             if self.is_joined {
                 let key = std::iter::once(presence.key.clone());
                 coordinator.wait_queues.take_over(key, lease).await?;
@@ -532,6 +528,9 @@ impl Hold {
             .await?;
         let (wait_queues, lease) = (&coordinator.wait_queues, self.session.lease);
         let entering = async {
+            if self.resumed != 0 {
+                return Box::pin(self.resume_waiter()).await;
+            }
             if self.is_joined {
                 let keys = positions.iter().map(|position| position.key.clone());
                 let keys = keys.chain(self.target.leader_key(lease));

@@ -63,6 +63,19 @@ impl Queue {
         KeyRange::new(all.key, all.range_end)
     }
 
+    /// Returns the keys of all claims.
+    pub(crate) fn claims(&self) -> KeyRange {
+        self.range(Dir::Claim)
+    }
+
+    /// Whether the job that the key `claim` is for is still in the queue, in any state.
+    pub(crate) fn has_job_of(&self, coordinator: &Coordinator, claim: &[u8]) -> bool {
+        let state = coordinator.core().state().read();
+        let exists = |dir, id| state.create_revision(&self.keys.key(dir, id)).is_some();
+        let id = self.keys.id(Dir::Claim, claim);
+        id.is_some_and(|id| exists(Dir::Job, id) || exists(Dir::Body, id))
+    }
+
     /// Returns the stored policy, from this member's state.
     pub(crate) fn policy(&self, coordinator: &Coordinator) -> Result<Policy, RpcError> {
         read_state(coordinator, |state, values| {

@@ -9,6 +9,7 @@ use baton_recipes_core::txn::response::pairs;
 
 use super::queue::{Queue, millis};
 use crate::coordination::Coordinator;
+use crate::coordination::holders::place_of;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
@@ -41,13 +42,9 @@ impl Queue {
         let place = |pair: &KeyValue| {
             let job = self.keys.id(Dir::Claim, &pair.key);
             pb::Place {
-                fencing_token: pair.create_revision,
-                session: pair.lease,
-                value: String::from_utf8_lossy(&pair.value).replace('\u{fffd}', "?"),
-                holds: job.is_some(),
                 job: job.unwrap_or_default().to_owned(),
                 since_ms: millis(coordinator.wait_queues.since(pair.create_revision)),
-                ..pb::Place::default()
+                ..place_of(pair, job.is_some())
             }
         };
         let workers = pairs(&response, 0).iter().chain(pairs(&response, 1));

@@ -38,6 +38,8 @@ pub(super) struct Enqueue {
     pub(super) conditions: Vec<Compare>,
     /// Further operations of the transaction that creates the keys.
     pub(super) extra_ops: Vec<RequestOp>,
+    /// Create revision of the keys to adopt. If it is set, no key is created.
+    pub(super) resumes: Option<i64>,
     /// Whether the call [owns](KeyRef::own) the keys.
     pub(super) is_own: bool,
 }
@@ -63,7 +65,10 @@ impl Enqueue {
     ) -> Result<Waiter, WaitError> {
         let started_at = self.core.state().read().revision();
         loop {
-            let (outcome, has_unknown_attempt) = self.create(caller).await?;
+            let (outcome, has_unknown_attempt) = match self.resumes {
+                Some(create_revision) => (self.find(create_revision)?, false),
+                None => self.create(caller).await?,
+            };
             let mut mod_revision = outcome.mod_revision;
             if !outcome.is_created {
                 match self.adopt(&refs, outcome.create_revision, caller).await? {
@@ -94,6 +99,22 @@ impl Enqueue {
                 blocked: Notify::new(),
             });
         }
+    }
+
+    /// Finds the keys that were created at `create_revision` in this member's state.
+    fn find(&self, create_revision: i64) -> Result<Outcome, WaitError> {
+        let state = self.core.state().read();
+        let exists = |it: &Position| state.create_revision(&it.key) == Some(create_revision);
+        if !self.positions.iter().all(exists) {
+            return Err(WaitError::Expired);
+        }
+        Ok(Outcome {
+            is_created: false,
+            is_first: false,
+            create_revision,
+            mod_revision: create_revision,
+            revision: state.revision(),
+        })
     }
 
     /// Rewrites existing keys so that they belong to this call, too. Returns their new mod revision, or `None` if they changed in

@@ -18,6 +18,7 @@
 //! The caller's future never owns a proposal. A spawned task creates the keys, learns the outcome, and sends back a [`Waiter`].
 //! If the caller has gone or drops the waiter, its [`KeyRef`]s are dropped and the keys are deleted.
 
+mod actor;
 mod change_listener;
 mod cleaner;
 mod deadlock;
@@ -55,10 +56,11 @@ use position::{blocker, queue_of};
 use revision_age::RevisionAges;
 use semaphore::Turnstiles;
 
+pub use actor::Actor;
 pub use baton_recipes_core::wait_queue::Position;
 pub use change_listener::ChangeListener;
 pub use key_refs::{Claim, KeyRef};
-pub use position::{first_created, if_free, resumed};
+pub use position::{first_created, if_free, keys_under, resumed};
 pub use semaphore::limit_of;
 pub use wait_graph::Wait;
 pub use waiter::{WaitError, Waiter};
@@ -183,6 +185,27 @@ impl WaitQueues {
         }
     }
 
+    /// Like [`enter_for_call`](Self::enter_for_call), but only adopts keys that were created at `create_revision`, which this
+    /// member must have applied.
+    ///
+    /// # Errors
+    /// As [`enter`](Self::enter), or [`WaitError::Expired`] if a key is gone.
+    pub async fn resume_for_call(
+        &self,
+        caller: &Caller,
+        positions: Vec<Position>,
+        lease: i64,
+        value: Option<Bytes>,
+        create_revision: i64,
+    ) -> Result<Waiter, WaitError> {
+        let enqueue = Enqueue {
+            resumes: Some(create_revision),
+            is_own: true,
+            ..self.enqueue(caller, positions, lease, value)
+        };
+        self.submit(enqueue).await
+    }
+
     /// Whether any of these keys exists.
     pub fn any_exists(&self, positions: &[Position]) -> bool {
         let state = self.core.state().read();
@@ -214,6 +237,7 @@ impl WaitQueues {
             lease,
             value,
             conditions: Vec::new(),
+            resumes: None,
             is_own: false,
         }
     }
