@@ -1,6 +1,7 @@
 //! Reads who holds a lock, a leadership or permits, and who waits.
 
 mod control;
+mod labels;
 mod why;
 
 use baton_proto::etcdserverpb::RangeRequest;
@@ -52,6 +53,17 @@ of! { line_request release_request ask_to_release_request proclaim_request check
 pub(crate) fn semaphore_directory(name: &str) -> Result<String, RpcError> {
     check_segment(name).map_err(|_| RpcError::InvalidSemaphore)?;
     Ok(keys::semaphore(name))
+}
+
+/// Describes the holder or waiter that a key stands for.
+pub(super) fn place_of(pair: &KeyValue, holds: bool) -> pb::Place {
+    pb::Place {
+        fencing_token: pair.create_revision,
+        session: pair.lease,
+        value: String::from_utf8_lossy(&pair.value).replace('\u{fffd}', "?"),
+        holds,
+        ..pb::Place::default()
+    }
 }
 
 /// A wait queue as of one revision.
@@ -155,13 +167,9 @@ impl QueueSnapshot {
 
     fn place(&self, pair: &KeyValue, holds: bool) -> pb::Place {
         pb::Place {
-            fencing_token: pair.create_revision,
-            session: pair.lease,
-            value: String::from_utf8_lossy(&pair.value).replace('\u{fffd}', "?"),
-            holds,
             read: self.limit.is_none() && lock::has_reader_prefix(&self.name, &pair.key),
             permits: self.limit.map_or(0, |_| permits_of(&pair.key)),
-            ..pb::Place::default()
+            ..place_of(pair, holds)
         }
     }
 
@@ -209,7 +217,10 @@ impl Coordinator {
             true => self.candidates_of(caller, &snapshot).await?,
             false => Vec::new(),
         };
-        Ok(snapshot.into_response(candidates))
+        let mut response = snapshot.into_response(candidates);
+        self.label(caller, &mut response.places).await?;
+        self.label(caller, &mut response.candidates).await?;
+        Ok(response)
     }
 
     /// Returns the candidates with a priority, or none if the caller may not read them.

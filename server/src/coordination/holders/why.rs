@@ -53,15 +53,19 @@ impl Coordinator {
         self.with_waits(caller, places, &snapshot.name).await
     }
 
-    /// Adds the wait-for graph around the queue `name` to its holders and waiters.
+    /// Adds their labels and the wait-for graph around the queue `name` to its holders and waiters.
     pub(crate) async fn with_waits(
         &self,
         caller: &Caller,
-        places: Vec<pb::Place>,
+        mut places: Vec<pb::Place>,
         name: &str,
     ) -> Result<pb::WhyResponse, RpcError> {
-        let sessions: Vec<i64> = places.iter().map(|place| place.session).collect();
-        let Some(around) = self.wait_queues.waits_around(&sessions, name).await? else {
+        self.label(caller, &mut places).await?;
+        let waiters: Vec<_> = places
+            .iter()
+            .map(|place| (place.session, place.fencing_token))
+            .collect();
+        let Some(around) = self.wait_queues.waits_around(&waiters, name).await? else {
             return Ok(pb::WhyResponse {
                 places,
                 incomplete: true,
@@ -76,8 +80,8 @@ impl Coordinator {
         let mut deadlock = Vec::new();
         for wait in around.deadlock {
             let hidden = pb::Wait {
-                session: wait.session,
-                behind: wait.behind,
+                session: wait.actor.session,
+                behind: wait.behind.session,
                 ..pb::Wait::default()
             };
             deadlock.push(self.wait(caller, &wait).await.unwrap_or(hidden));
@@ -99,10 +103,10 @@ impl Coordinator {
         let (range, _) = scan::range(self.core(), caller, &own).await.ok()?;
         let value = range.kvs.first().map(|pair| &pair.value[..]);
         Some(pb::Wait {
-            session: wait.session,
+            session: wait.actor.session,
             value: String::from_utf8_lossy(value.unwrap_or_default()).into_owned(),
             name: wait.name.clone(),
-            behind: wait.behind,
+            behind: wait.behind.session,
         })
     }
 }
