@@ -717,3 +717,53 @@ fn jwt_options_follow_the_etcd_syntax() {
         assert!(message.contains(why), "{message}");
     }
 }
+
+#[test]
+fn dev_rejects_the_flags_that_contradict_it() {
+    for flag in [
+        "--config-file=a",
+        "--data-dir=a",
+        "--wal-dir=a",
+        "--initial-cluster=a=http://a:1",
+        "--initial-cluster-state=existing",
+        "--discovery-srv=a",
+        "--force-new-cluster=true",
+        "--log-outputs=stderr,stdout",
+    ] {
+        let message = refusal(&["--dev", flag]).message;
+        let expected = format!("{flag} cannot be combined with --dev");
+        assert!(message.starts_with(&expected), "{message}");
+    }
+}
+
+#[test]
+fn dev_advertises_its_listeners_unless_a_flag_sets_the_urls() {
+    let mut config = flags(&["--dev", "--advertise-client-urls=http://given:1"]);
+    let bound = |text| Url::parse_list(text).unwrap();
+    config.advertise_bound(bound("http://bound:2"), bound("http://bound:3"));
+    assert_eq!(
+        texts(&config.addresses.advertise_clients),
+        ["http://given:1"]
+    );
+    assert_eq!(texts(&config.addresses.advertise_peers), ["http://bound:3"]);
+}
+
+#[test]
+fn only_the_command_line_selects_dev() {
+    assert!(config(&[], &[("BATON_DEV", "true")], "").dev.is_none());
+    assert!(config(&["--config-file=a"], &[], "dev: true").dev.is_none());
+    assert!(flags(&["--dev=false"]).dev.is_none());
+}
+
+#[test]
+fn the_variables_of_the_sdks_cause_no_warning() {
+    let env = [
+        "BATON_BATOND",
+        "BATON_CACERT",
+        "BATON_CERT",
+        "BATON_ENDPOINTS",
+        "BATON_USER",
+    ];
+    let config = config(&["--data-dir=a"], &env.map(|name| (name, "a")), "");
+    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+}

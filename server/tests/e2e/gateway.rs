@@ -68,12 +68,15 @@ const EXCHANGES: &[(&str, &str)] = &[
     ("/v3/lock/unlock", "{}"),
 ];
 
-/// Returns the JSON values of a response, without cluster-specific header fields.
+/// Returns the JSON values of a response, without cluster-specific header fields and Baton's error reason.
 fn values(page: &Page) -> Vec<Value> {
     let values = serde_json::Deserializer::from_str(&page.body).into_iter::<Value>();
     values
         .map(|value| {
             let mut value = value.unwrap_or_else(|error| panic!("{error}: {page:?}"));
+            if let Some(fields) = value.as_object_mut() {
+                fields.remove("reason");
+            }
             for header in ["/header", "/result/header"] {
                 if let Some(header) = value.pointer_mut(header) {
                     for name in ["cluster_id", "member_id", "raft_term"] {
@@ -122,13 +125,13 @@ async fn errors_have_the_fields_that_old_and_new_clients_read() {
             "POST",
             "/v3/nothing",
             404,
-            r#"{"error":"Not Found","code":5,"message":"Not Found"}"#,
+            r#"{"error":"Not Found","code":5,"message":"Not Found","reason":"UNSUPPORTED"}"#,
         ),
         (
             "GET",
             "/v3/kv/range",
             501,
-            r#"{"error":"Method Not Allowed","code":12,"message":"Method Not Allowed"}"#,
+            r#"{"error":"Method Not Allowed","code":12,"message":"Method Not Allowed","reason":"UNSUPPORTED"}"#,
         ),
     ] {
         let page = send(member, method, path, "", "").await;

@@ -27,7 +27,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{ServiceExt, service_fn};
 
 use crate::baton;
-use crate::support::auth::{add_user, authenticate, call_rpc};
+use crate::support::auth::{add_user, authenticate, call_rpc, session_holding};
 use crate::support::requests;
 
 /// The callers that may use a route.
@@ -44,10 +44,15 @@ use Access::{AnyUser, Anyone, Owner, Root};
 
 /// Each RPC with a request in JSON. `$NAME` is a fresh name and `$KEY` the same in base64. `$HELD` is, in base64, the name of a
 /// lock or election that the lease `$LEASE` holds through the key `$HOLDER`. `$TEAM` is the name of a user and of its role.
+/// `$SESSION` is a client-renewed session whose hold 1 is the lock `$NAME`.
 #[rustfmt::skip]
 const RPC_ROWS: &[(&str, Access, &str)] = &[
     ("/baton.v1.Baton/AcknowledgeJob", Owner, r#"{"queue": "$NAME", "id": "01000/a", "fencing_token": 1}"#),
     ("/baton.v1.Baton/AcknowledgeJobs", Owner, r#"{"queue": "$NAME", "jobs": [{"id": "01000/a", "fencing_token": 1}]}"#),
+    ("/baton.v1.Baton/Acquire", Owner, r#"{"session": $SESSION, "id": 2, "lock": "$NAME-other"}"#),
+    ("/baton.v1.Baton/Acquire", Owner, r#"{"session": $SESSION, "id": 1, "lock": "$NAME"}"#),
+    ("/baton.v1.Baton/Acquire", Owner, r#"{"session": $SESSION, "id": 2, "semaphore": "$NAME"}"#),
+    ("/baton.v1.Baton/Acquire", Owner, r#"{"session": $SESSION, "id": 2, "service": "$NAME-other", "instance": {"address": "a:1"}}"#),
     ("/baton.v1.Baton/AcquireRate", Owner, r#"{"limiter": "$NAME", "limit": 1000}"#),
     ("/baton.v1.Baton/AddGuard", Root, r#"{"prefix": "$NAME/", "lock": "$NAME-lock"}"#),
     ("/baton.v1.Baton/ArriveAtLatch", Owner, r#"{"latch": "$NAME", "count": 1, "who": "a"}"#),
@@ -55,22 +60,28 @@ const RPC_ROWS: &[(&str, Access, &str)] = &[
     ("/baton.v1.Baton/CancelJobs", Owner, r#"{"queue": "$NAME", "ids": ["01000/a"]}"#),
     ("/baton.v1.Baton/CheckFence", Owner, r#"{"semaphore": "$NAME", "fencing_token": 1}"#),
     ("/baton.v1.Baton/CloseBarrier", Owner, r#"{"barrier": "$NAME"}"#),
+    ("/baton.v1.Baton/CloseSession", Owner, r#"{"session": $SESSION}"#),
     ("/baton.v1.Baton/CompleteOnce", Owner, r#"{"once": "$NAME", "fencing_token": 1}"#),
     ("/baton.v1.Baton/Count", Owner, r#"{"counter": "$NAME", "add": 1}"#),
     ("/baton.v1.Baton/Count", Owner, r#"{"counter": "$NAME"}"#),
     ("/baton.v1.Baton/DeadJobs", Owner, r#"{"queue": "$NAME"}"#),
     ("/baton.v1.Baton/DeleteSchedule", Owner, r#"{"queue": "$NAME", "name": "a"}"#),
+    ("/baton.v1.Baton/DeleteShardGroup", Owner, r#"{"group": "$NAME"}"#),
     ("/baton.v1.Baton/DiscardJobs", Owner, r#"{"queue": "$NAME", "ids": ["01000/a"]}"#),
     ("/baton.v1.Baton/DiscardJobs", Owner, r#"{"queue": "$NAME", "all": true}"#),
+    ("/baton.v1.Baton/DrainShardWorker", Owner, r#"{"group": "$NAME", "worker": "a"}"#),
     ("/baton.v1.Baton/ExtendJob", Owner, r#"{"queue": "$NAME", "id": "01000/a", "fencing_token": 1}"#),
     ("/baton.v1.Baton/ExtendJobs", Owner, r#"{"session": $LEASE}"#),
     ("/baton.v1.Baton/FailJob", Owner, r#"{"queue": "$NAME", "id": "01000/a", "fencing_token": 1}"#),
     ("/baton.v1.Baton/FindService", Owner, r#"{"service": "$NAME"}"#),
+    ("/baton.v1.Baton/FindShardOwner", Owner, r#"{"group": "$NAME", "key": "a"}"#),
     ("/baton.v1.Baton/Follow", Owner, r#"{"prefix": "$NAME/"}"#),
     ("/baton.v1.Baton/ForgetOnce", Owner, r#"{"once": "$NAME"}"#),
+    ("/baton.v1.Baton/GetCapabilities", Anyone, "{}"),
     ("/baton.v1.Baton/GetJob", Owner, r#"{"queue": "$NAME", "id": "01000/a"}"#),
     ("/baton.v1.Baton/GetOnce", Owner, r#"{"once": "$NAME"}"#),
     ("/baton.v1.Baton/GetQueue", Owner, r#"{"queue": "$NAME"}"#),
+    ("/baton.v1.Baton/GetShardGroup", Owner, r#"{"group": "$NAME"}"#),
     ("/baton.v1.Baton/HandOver", Owner, r#"{"election": "$NAME"}"#),
     ("/baton.v1.Baton/History", Owner, r#"{"lock": "$NAME"}"#),
     ("/baton.v1.Baton/History", Root, "{}"),
@@ -91,9 +102,12 @@ const RPC_ROWS: &[(&str, Access, &str)] = &[
     ("/baton.v1.Baton/ListQuotas", AnyUser, "{}"),
     ("/baton.v1.Baton/ListSchedules", AnyUser, "{}"),
     ("/baton.v1.Baton/ListSchedules", Owner, r#"{"queue": "$NAME"}"#),
+    ("/baton.v1.Baton/ListShardGroups", AnyUser, "{}"),
     ("/baton.v1.Baton/NextJobs", Owner, r#"{"queue": "$NAME"}"#),
     ("/baton.v1.Baton/NextJobs", Owner, r#"{"queue": "$NAME", "most": 0, "acknowledge": [{"id": "01000/a", "fencing_token": 1}]}"#),
+    ("/baton.v1.Baton/ObserveElection", Owner, r#"{"election": "$NAME"}"#),
     ("/baton.v1.Baton/OpenBarrier", Owner, r#"{"barrier": "$NAME"}"#),
+    ("/baton.v1.Baton/OpenSession", AnyUser, "{}"),
     ("/baton.v1.Baton/PauseQueue", Owner, r#"{"queue": "$NAME"}"#),
     ("/baton.v1.Baton/Proclaim", Owner, r#"{"election": "$NAME"}"#),
     ("/baton.v1.Baton/PurgeQueue", Owner, r#"{"queue": "$NAME"}"#),
@@ -101,8 +115,11 @@ const RPC_ROWS: &[(&str, Access, &str)] = &[
     ("/baton.v1.Baton/PushJobs", Owner, r#"{"queue": "$NAME", "jobs": [{"key": "a", "group": "a"}]}"#),
     ("/baton.v1.Baton/QueueStats", Owner, r#"{"queue": "$NAME"}"#),
     ("/baton.v1.Baton/Release", Owner, r#"{"lock": "$NAME", "fencing_token": 1}"#),
+    ("/baton.v1.Baton/ReleaseHold", Owner, r#"{"session": $SESSION, "id": 1}"#),
+    ("/baton.v1.Baton/ReleaseShards", Owner, r#"{"group": "$NAME", "session": $SESSION, "shards": [{"shard": "0", "fencing_token": 1}]}"#),
     ("/baton.v1.Baton/RemoveGuard", Root, r#"{"prefix": "$NAME/"}"#),
     ("/baton.v1.Baton/RemoveQuota", Root, r#"{"prefix": "$NAME/"}"#),
+    ("/baton.v1.Baton/RenewSession", Owner, r#"{"session": $SESSION}"#),
     ("/baton.v1.Baton/ResetLatch", Owner, r#"{"latch": "$NAME"}"#),
     ("/baton.v1.Baton/ResumeQueue", Owner, r#"{"queue": "$NAME"}"#),
     ("/baton.v1.Baton/ReturnJob", Owner, r#"{"queue": "$NAME", "id": "01000/a", "fencing_token": 1}"#),
@@ -113,6 +130,8 @@ const RPC_ROWS: &[(&str, Access, &str)] = &[
     ("/baton.v1.Baton/SetQueuePolicy", Owner, r#"{"queue": "$NAME", "policy": {"attempts": 3}}"#),
     ("/baton.v1.Baton/SetQuota", Root, r#"{"prefix": "$NAME/", "max_keys": 1000}"#),
     ("/baton.v1.Baton/SetSchedule", Owner, r#"{"schedule": {"queue": "$NAME", "name": "a", "cron": "@yearly"}}"#),
+    ("/baton.v1.Baton/SetShardGroup", Owner, r#"{"group": "$NAME", "config": {"count": 1}}"#),
+    ("/baton.v1.Baton/SyncShards", Owner, r#"{"group": "$NAME", "session": $SESSION, "worker": "a"}"#),
     ("/baton.v1.Baton/TakeJobs", Owner, r#"{"queue": "$NAME"}"#),
     ("/baton.v1.Baton/WaitAtBarrier", Owner, r#"{"barrier": "$NAME"}"#),
     ("/baton.v1.Baton/WaitAtLatch", Owner, r#"{"latch": "$NAME", "count": 1}"#),
@@ -120,6 +139,8 @@ const RPC_ROWS: &[(&str, Access, &str)] = &[
     ("/baton.v1.Baton/WatchGroupChanges", Owner, r#"{"group": "$NAME"}"#),
     ("/baton.v1.Baton/WatchService", Owner, r#"{"service": "$NAME"}"#),
     ("/baton.v1.Baton/WatchServiceChanges", Owner, r#"{"service": "$NAME"}"#),
+    ("/baton.v1.Baton/WatchSession", Owner, r#"{"session": $SESSION}"#),
+    ("/baton.v1.Baton/WatchShardOwners", Owner, r#"{"group": "$NAME"}"#),
     ("/baton.v1.Baton/Why", Owner, r#"{"lock": "$NAME"}"#),
     ("/baton.v1.Baton/Why", Owner, r#"{"queue": "$NAME"}"#),
     ("/etcdserverpb.Auth/AuthDisable", Root, "{}"),
@@ -212,7 +233,7 @@ const HTTP_ROWS: &[(&str, &str, Access)] = &[
 ];
 
 /// The key prefixes of `role grant-recipe team all --prefix team.` that these requests use, without the final `team.`.
-const GRANTED: [&str; 8] = [
+const GRANTED: [&str; 9] = [
     "",
     "baton.recipes/candidates/",
     "baton.recipes/counter/",
@@ -221,6 +242,7 @@ const GRANTED: [&str; 8] = [
     "baton.recipes/queue/",
     "baton.recipes/rate/",
     "baton.recipes/semaphore/",
+    "baton.recipes/shards/",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -301,11 +323,13 @@ impl Server {
             name: "team".into(),
         };
         auth.role_add(role).await.expect("a role");
-        for above in GRANTED {
+        let names = GRANTED.map(|above| (format!("{above}team."), format!("{above}team/")));
+        let sessions = ("baton.recipes/sessions".to_owned(), String::new());
+        for (key, range_end) in names.into_iter().chain([sessions]) {
             let permission = Permission {
                 perm_type: permission::Type::Readwrite.into(),
-                key: format!("{above}team.").into(),
-                range_end: format!("{above}team/").into(),
+                key: key.into(),
+                range_end: range_end.into(),
             };
             let grant = AuthRoleGrantPermissionRequest {
                 name: "team".into(),
@@ -379,7 +403,12 @@ impl Server {
             let put = call_rpc::<_, ()>(root(), "/etcdserverpb.KV/Put", None, put);
             put.await.expect("a key");
         }
+        let session = match template.contains("$SESSION") {
+            true => session_holding(&self.certified, None, &name).await,
+            false => 0,
+        };
         template
+            .replace("$SESSION", &session.to_string())
             .replace("$NAME", &name)
             .replace("$TEAM", team)
             .replace("$LEASE", &lease.to_string())

@@ -19,7 +19,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::baton;
-use crate::support::auth::{Caller, add_user, authenticate, call_rpc, enable_auth};
+use crate::support::auth::{
+    Caller, add_user, authenticate, call_rpc, enable_auth, session_holding,
+};
 use crate::support::requests::range;
 use crate::support::{requests, start_cluster};
 
@@ -73,13 +75,24 @@ fn group(_: i64) -> v1::ListGroupRequest {
     }
 }
 
+/// The RPCs whose request names a client-renewed session.
+const SESSION_CALLS: [&str; 7] = [
+    "/baton.v1.Baton/Acquire",
+    "/baton.v1.Baton/CloseSession",
+    "/baton.v1.Baton/ReleaseHold",
+    "/baton.v1.Baton/ReleaseShards",
+    "/baton.v1.Baton/RenewSession",
+    "/baton.v1.Baton/SyncShards",
+    "/baton.v1.Baton/WatchSession",
+];
+
 type CallFuture = BoxFuture<'static, Result<(), Status>>;
 
 struct Row {
     path: &'static str,
     needs: Needs,
     /// Makes the call with a token and a fresh number. For lease calls, the number is the ID of a lease with the key
-    /// `k/{number}`.
+    /// `k/{number}`. For [session calls](SESSION_CALLS), it is the ID of a session that holds a lock under `k/`.
     call: Box<dyn Fn(Channel, Option<String>, i64) -> CallFuture>,
 }
 
@@ -526,6 +539,79 @@ fn rows() -> Vec<Row> {
         row("/baton.v1.Baton/ExtendJobs", Write, |session| {
             v1::ExtendJobsRequest { session }
         }),
+        empty("/baton.v1.Baton/GetCapabilities", Nothing),
+        json(
+            "/baton.v1.Baton/ObserveElection",
+            Read,
+            r#"{"election": "k/election"}"#,
+        ),
+        // Session keys are outside `k/`, so permission on the session's locks is not enough.
+        empty("/baton.v1.Baton/OpenSession", Root),
+        row("/baton.v1.Baton/Acquire", Root, |session| {
+            v1::AcquireRequest {
+                session,
+                id: 2,
+                what: Some(v1::acquire_request::What::Lock(format!(
+                    "k/acquire/{session}"
+                ))),
+                ..v1::AcquireRequest::default()
+            }
+        }),
+        row("/baton.v1.Baton/CloseSession", Root, |session| {
+            v1::CloseSessionRequest { session }
+        }),
+        row("/baton.v1.Baton/ReleaseHold", Root, |session| {
+            v1::ReleaseHoldRequest { session, id: 1 }
+        }),
+        row("/baton.v1.Baton/RenewSession", Root, |session| {
+            v1::RenewSessionRequest { session }
+        }),
+        row("/baton.v1.Baton/WatchSession", Root, |session| {
+            v1::WatchSessionRequest { session }
+        }),
+        // The keys of shard groups are outside `k/`.
+        json(
+            "/baton.v1.Baton/DeleteShardGroup",
+            Root,
+            r#"{"group": "g"}"#,
+        ),
+        json(
+            "/baton.v1.Baton/DrainShardWorker",
+            Root,
+            r#"{"group": "g", "worker": "a"}"#,
+        ),
+        json(
+            "/baton.v1.Baton/FindShardOwner",
+            Root,
+            r#"{"group": "g", "key": "a"}"#,
+        ),
+        json("/baton.v1.Baton/GetShardGroup", Root, r#"{"group": "g"}"#),
+        empty("/baton.v1.Baton/ListShardGroups", Identity),
+        json(
+            "/baton.v1.Baton/SetShardGroup",
+            Root,
+            r#"{"group": "g", "config": {"count": 1}}"#,
+        ),
+        json(
+            "/baton.v1.Baton/WatchShardOwners",
+            Root,
+            r#"{"group": "g"}"#,
+        ),
+        row("/baton.v1.Baton/ReleaseShards", Root, |session| {
+            v1::ReleaseShardsRequest {
+                group: "g".to_owned(),
+                session,
+                ..v1::ReleaseShardsRequest::default()
+            }
+        }),
+        row("/baton.v1.Baton/SyncShards", Root, |session| {
+            v1::SyncShardsRequest {
+                group: "g".to_owned(),
+                session,
+                worker: "a".to_owned(),
+                ..v1::SyncShardsRequest::default()
+            }
+        }),
         row("/baton.v1.Baton/CloseBarrier", ReadAndWrite, barrier),
         row("/baton.v1.Baton/OpenBarrier", Write, barrier),
         row("/baton.v1.Baton/WaitAtBarrier", Read, barrier),
@@ -577,7 +663,11 @@ async fn check_rows(
             if row.path.starts_with("/etcdserverpb.Lease/") || row.path.ends_with("/ExtendJobs") {
                 lease(channel, root, number).await;
             }
-            let response = (row.call)(channel.clone(), token.clone(), number).await;
+            let id = match SESSION_CALLS.contains(&row.path) {
+                true => session_holding(channel, root.clone(), &format!("k/held/{number}")).await,
+                false => number,
+            };
+            let response = (row.call)(channel.clone(), token.clone(), id).await;
             let refused = response.err().map(|status| status.message().to_owned());
             let auth_errors = [
                 "user name is empty",
@@ -585,6 +675,11 @@ async fn check_rows(
                 "permission denied",
             ];
             let refused = refused.filter(|text| auth_errors.iter().any(|a| text.contains(a)));
+            // OpenSession adds the remedy to its denial.
+            let refused = refused.map(|text| match text.starts_with("baton: permission denied") {
+                true => "etcdserver: permission denied".to_owned(),
+                false => text,
+            });
             let what = format!("{} that needs {:?}, by {caller:?}", row.path, row.needs);
             assert_eq!(refused.as_deref(), expected(*caller, row.needs), "{what}");
         }

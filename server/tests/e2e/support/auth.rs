@@ -4,6 +4,7 @@ use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::auth_client::AuthClient;
+use baton_proto::v1;
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member};
 use http::uri::PathAndQuery;
@@ -71,6 +72,30 @@ where
     let responses = grpc.streaming(request, path, codec).await?;
     let first = responses.into_inner().message().await?;
     Ok(first.unwrap_or_default())
+}
+
+/// Opens a session whose hold 1 is `lock`, and returns its ID.
+pub async fn session_holding(channel: &Channel, token: Option<String>, lock: &str) -> i64 {
+    let open = v1::OpenSessionRequest {
+        ttl_ms: 3_600_000,
+        ..v1::OpenSessionRequest::default()
+    };
+    let opened = call_rpc(
+        channel.clone(),
+        "/baton.v1.Baton/OpenSession",
+        token.clone(),
+        open,
+    );
+    let v1::OpenSessionResponse { session, .. } = opened.await.expect("a session");
+    let acquire = v1::AcquireRequest {
+        session,
+        id: 1,
+        what: Some(v1::acquire_request::What::Lock(lock.to_owned())),
+        ..v1::AcquireRequest::default()
+    };
+    let acquired = call_rpc::<_, ()>(channel.clone(), "/baton.v1.Baton/Acquire", token, acquire);
+    acquired.await.expect("a hold");
+    session
 }
 
 pub async fn authenticate(channel: &Channel, name: &str) -> String {
