@@ -6,6 +6,11 @@ use chaos_tests::verdict::Outcome;
 
 /// A run with recipes alone.
 fn run(seed: u64, workload: Workload, duration_ms: u64, faults: Vec<(u64, Fault)>) -> Episode {
+    let load = match workload {
+        // Each of its clients has several threads.
+        Workload::Sessions => Load::new(workload, 2, 60),
+        _ => Load::new(workload, 6, 5),
+    };
     let plan = Plan {
         name: "recipes".into(),
         seed,
@@ -15,7 +20,7 @@ fn run(seed: u64, workload: Workload, duration_ms: u64, faults: Vec<(u64, Fault)
             ..Server::default()
         },
         duration_ms,
-        workloads: vec![Load::new(workload, 6, 5)],
+        workloads: vec![load],
         faults: sequential(1000, 500, faults),
         gates: Vec::new(),
     };
