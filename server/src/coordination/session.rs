@@ -46,12 +46,7 @@ impl Session {
             if !planted(Mutant::SessionUnrenewed) && coordinator.rpc.renew(resumed).await? == 0 {
                 return Err(RpcError::LeaseNotFound);
             }
-            let ttl = || coordinator.core().lease_view().ttl(resumed);
-            // Another member may have granted it a moment ago.
-            if ttl().is_none() {
-                coordinator.core().read_barrier().await?;
-            }
-            (resumed, ttl().ok_or(RpcError::LeaseNotFound)?)
+            (resumed, coordinator.rpc.ttl_of_renewed(resumed).await?)
         };
         Ok(Self {
             lease,
