@@ -1,0 +1,84 @@
+"""Runs the examples of the manual, and the functions that earlier manuals told users to paste: examples.py [PAGE...]"""
+
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from languages import BUILDERS, Commands
+from pages import Block, blocks
+from processes import BATOND, DEFAULT_ENDPOINT, ROOT, Failure, run_program, run_shell, server
+
+PASTED = Path(__file__).resolve().parent / "pasted"
+CONCURRENT_PAGES = 4
+
+Check = Callable[[], None]
+
+
+def page_checks(page: list[Block], commands: Commands) -> Iterator[Check]:
+    """Yields the checks of one page, which share a server: first its shell blocks, then each program."""
+    shell = [block for block in page if block.language == "sh"]
+    programs = [block for block in page if block in commands]
+    # Other shell blocks need more than one server, and only ctl/tests/docs.rs runs them.
+    runs_shell = any(block.mark for block in page) and any("batond" in block.text.splitlines() for block in shell)
+    if runs_shell or programs:
+        with server() as endpoint:
+            if runs_shell:
+                yield partial(run_shell, shell, endpoint)
+            for block in programs:
+                yield partial(run_program, block, commands[block], endpoint)
+
+
+def pasted_checks(functions: Path) -> Iterator[Check]:
+    """Yields a check for each program in programs.md, with one version of the pasted functions."""
+    with server() as endpoint, TemporaryDirectory() as name:
+        directory = Path(name)
+        for block in blocks(functions):
+            (directory / block.argument).write_text(block.text.replace(DEFAULT_ENDPOINT, endpoint))
+        for block in blocks(PASTED / "programs.md"):
+            program = directory / {"go": "main.go", "js": "main.mjs", "python": "main.py"}[block.language]
+            program.write_text(block.text)
+            commands: dict[str, list[str | Path]] = {
+                "go": ["go", "run", *directory.glob("*.go")],
+                "js": ["node", program],
+                "python": [sys.executable, program],
+            }
+            yield partial(run_program, block, commands[block.language], endpoint)
+
+
+def run_checks(checks: Iterator[Check]) -> list[bool]:
+    """Runs the checks in order, and returns whether each passed."""
+    passed = []
+    for check in checks:
+        try:
+            check()
+            passed.append(True)
+        except Failure as failure:
+            print(failure, file=sys.stderr)
+            passed.append(False)
+    return passed
+
+
+def main() -> None:
+    if not (BATOND.exists() and BATOND.with_name("batonctl").exists()):
+        sys.exit(f"{BATOND} or the batonctl beside it does not exist: run cargo build, or set BATON_BATOND")
+    selected = [Path(name).resolve() for name in sys.argv[1:]]
+    pages = [list(blocks(path)) for path in selected or [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]]
+    with TemporaryDirectory() as name, ThreadPoolExecutor(CONCURRENT_PAGES) as pool:
+        commands: Commands = {}
+        for language, build in BUILDERS.items():
+            if programs := [block for page in pages for block in page if block.language == language]:
+                Path(name, language).mkdir()
+                commands |= build(programs, Path(name, language))
+        suites = [page_checks(page, commands) for page in pages]
+        if not selected:
+            suites += map(pasted_checks, sorted(PASTED.glob("functions-*.md")))
+        passed = [result for results in pool.map(run_checks, suites) for result in results]
+    print(f"{len(passed)} examples, {passed.count(False)} failed")
+    sys.exit(not (passed and all(passed)))
+
+
+if __name__ == "__main__":
+    main()

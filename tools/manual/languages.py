@@ -1,0 +1,116 @@
+"""Wraps code blocks in programs that use the SDKs of this checkout. Each language is compiled once for all pages."""
+
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from pages import Block
+from processes import ROOT
+
+Commands = dict[Block, list[str | Path]]
+
+GO_PACKAGES = ["context", "errors", "fmt", "log", "time", "baton.example/baton"]
+GO_MODULE = """module examples
+
+go 1.24
+
+require baton.example/baton v0.1.0
+
+replace baton.example/baton => "{sdk}"
+"""
+GO_MAIN = """package main
+
+import ("context"; "log"; "os"; "baton.example/baton")
+
+var examples = map[string]func(context.Context, *baton.Client) error{}
+
+func main() {
+	client, err := baton.New(baton.Options{})
+	if err == nil {
+		err = examples[os.Args[1]](context.Background(), client)
+		client.Close()
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+"""
+GO_EXAMPLE = """package main
+
+import ({imports})
+
+func init() {{
+	examples["{number}"] = func(ctx context.Context, client *baton.Client) error {{
+//line {block.page}:{first_line}
+{block.text}
+		return {result}
+	}}
+}}
+"""
+JAVA_EXAMPLE = """import baton.*;
+import java.time.Duration;
+import java.util.*;
+
+public class Example{number} {{
+    public static void main(String[] args) throws Exception {{
+        try (Client client = Client.create()) {{
+{text}
+        }}
+    }}
+}}
+"""
+
+
+def go(blocks: Sequence[Block], directory: Path) -> Commands:
+    (directory / "go.mod").write_text(GO_MODULE.format(sdk=ROOT / "sdk/go"))
+    (directory / "main.go").write_text(GO_MAIN)
+    for number, block in enumerate(blocks):
+        used = [name for name in GO_PACKAGES if re.search(rf"\b{name.split('/')[-1]}\.", f"context. baton. {block.text}")]
+        source = GO_EXAMPLE.format(
+            imports="; ".join(f'"{name}"' for name in used),
+            number=number,
+            block=block,
+            first_line=block.line + 1,
+            result="err" if re.search(r"^(\w+, )?err := ", block.text, re.MULTILINE) else "nil",
+        )
+        (directory / f"example{number}.go").write_text(source)
+    subprocess.run(["go", "build", "-o", "examples"], cwd=directory, check=True)
+    return {block: [directory / "examples", str(number)] for number, block in enumerate(blocks)}
+
+
+def java(blocks: Sequence[Block], directory: Path) -> Commands:
+    for number, block in enumerate(blocks):
+        (directory / f"Example{number}.java").write_text(JAVA_EXAMPLE.format(number=number, text=block.text))
+    sdk = [file for file in (ROOT / "sdk/java/client/src/main/java").rglob("*.java") if file.name != "module-info.java"]
+    short_lived = "-XX:TieredStopAtLevel=1"
+    subprocess.run(["javac", f"-J{short_lived}", "-d", directory, *sdk, *directory.glob("*.java")], check=True)
+    return {block: ["java", short_lived, "-cp", directory, f"Example{number}"] for number, block in enumerate(blocks)}
+
+
+def javascript(blocks: Sequence[Block], directory: Path) -> Commands:
+    sdk = ROOT / "sdk/typescript"
+    built = sdk / "dist/index.js"
+    if not built.exists() or any(file.stat().st_mtime > built.stat().st_mtime for file in (sdk / "src").rglob("*.ts")):
+        subprocess.run(["npm", "run", "--silent", "prepare"], cwd=sdk, check=True)
+    (directory / "node_modules").mkdir()
+    (directory / "node_modules/baton-client").symlink_to(sdk)
+    commands: Commands = {}
+    for number, block in enumerate(blocks):
+        file = directory / f"example{number}.mjs"
+        file.write_text(f'import {{ Client }} from "baton-client"; const client = new Client();\n{block.text}await client.close();')
+        commands[block] = ["node", file]
+    return commands
+
+
+def python(blocks: Sequence[Block], directory: Path) -> Commands:
+    commands: Commands = {}
+    for number, block in enumerate(blocks):
+        file = directory / f"example{number}.py"
+        file.write_text(f"import baton; client = baton.Client()\n{block.text}client.close()\n")
+        commands[block] = [sys.executable, "-u", file]
+    return commands
+
+
+BUILDERS: dict[str, Callable[[Sequence[Block], Path], Commands]] = {"go": go, "java": java, "js": javascript, "python": python}

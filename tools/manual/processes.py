@@ -1,0 +1,122 @@
+"""Runs servers, example programs and shell blocks, and compares their output with the page."""
+
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pages import Block
+
+ROOT = Path(__file__).resolve().parents[2]
+BATOND = Path(os.environ.get("BATON_BATOND") or ROOT / "target/debug/batond").resolve()
+DEFAULT_ENDPOINT = "127.0.0.1:2379"
+TIMEOUT_SECONDS = 120
+
+# The server is already running, and nothing is built.
+SHELL_PRELUDE = """set -e
+trap 'echo "failed: $BASH_COMMAND" >&2' ERR
+batond() { :; }
+cargo() { :; }
+exec 3<&0 </dev/null
+"""
+# Background commands keep running until standard input closes.
+SHELL_CLEANUP = """
+read -r -u 3 || true
+kill $(jobs -p) 2>/dev/null || true
+wait
+"""
+
+
+class Failure(Exception):
+    """An example failed, or printed something other than its page says."""
+
+
+@contextmanager
+def server() -> Iterator[str]:
+    """Runs `batond --dev`, and yields its address."""
+    with subprocess.Popen([BATOND, "--dev"], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout
+            url = process.stdout.readline().strip()
+            if not url:
+                raise Failure(f"{BATOND} --dev exited before it was ready")
+            yield url.removeprefix("http://")
+        finally:
+            process.terminate()
+
+
+@contextmanager
+def start(command: Sequence[str | Path], endpoint: str, output: Path) -> Iterator[subprocess.Popen[bytes]]:
+    """Starts a process group that writes `stdout` and `stderr` in `output`, and kills the group on exit."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("BATON", "ETCDCTL_"))}
+    environment |= {
+        "ETCDCTL_ENDPOINTS": endpoint,
+        "ETCDCTL_COMMAND_TIMEOUT": "30s",
+        "PATH": f"{BATOND.parent}:{os.environ['PATH']}",
+        "PYTHONPATH": str(ROOT / "sdk/python/src"),
+        "no_proxy": "127.0.0.1",
+    }
+    with (output / "stdout").open("w") as stdout, (output / "stderr").open("w") as stderr:
+        process = subprocess.Popen(
+            command, cwd=output, env=environment, stdin=subprocess.PIPE, stdout=stdout, stderr=stderr, start_new_session=True
+        )
+    with process:
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+def running(process: subprocess.Popen[bytes]) -> Iterator[None]:
+    """Yields repeatedly until the process exits or times out."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while process.poll() is None and time.monotonic() < deadline:
+        yield
+        time.sleep(0.05)
+
+
+def run_program(block: Block, command: Sequence[str | Path], endpoint: str) -> None:
+    with TemporaryDirectory() as name, start(command, endpoint, Path(name)) as process:
+        stdout = Path(name, "stdout")
+        for _ in running(process):
+            first_lines = stdout.read_text().split("\n")[:-1][: block.argument.count(" / ") + 1]
+            if block.mark == "starts with" and block.accepts("\n".join(first_lines)):
+                return
+        if process.returncode != 0 or not block.accepts(stdout.read_text()):
+            status = "timed out" if process.returncode is None else f"exited with {process.returncode}"
+            errors = Path(name, "stderr").read_text()
+            raise Failure(f"{block} {status} and printed {stdout.read_text()!r}; expected {block.argument!r}\n{errors}")
+
+
+def run_shell(blocks: Sequence[Block], endpoint: str) -> None:
+    """Runs the blocks in one shell, in order."""
+    with TemporaryDirectory() as name:
+        outputs = {block: Path(name, f"line-{block.line}") for block in blocks}
+        finished = Path(name, "finished")
+        steps = "".join(f"exec >{output}\n{block.text}" for block, output in outputs.items())
+        script = f"{SHELL_PRELUDE}{steps}touch {finished}{SHELL_CLEANUP}".replace(DEFAULT_ENDPOINT, endpoint)
+
+        def problems() -> list[str]:
+            if not finished.exists():
+                return [f"{blocks[0].page}: the shell blocks did not finish"]
+            return [
+                f"{block} printed {output.read_text()!r}; expected {block.argument!r}"
+                for block, output in outputs.items()
+                if block.mark and not block.accepts(output.read_text())
+            ]
+
+        with start(["bash", "-c", script], endpoint, Path(name)) as shell:
+            for _ in running(shell):
+                if not problems():
+                    break
+            if found := problems():
+                raise Failure("\n".join([*found, Path(name, "stderr").read_text()]))
+            try:
+                shell.communicate(timeout=TIMEOUT_SECONDS)
+            except subprocess.TimeoutExpired:
+                raise Failure(f"{blocks[0].page}: the background commands did not stop") from None
