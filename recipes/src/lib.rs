@@ -32,7 +32,6 @@
 #[doc = include_str!("../../docs/recipes/barrier.md")]
 #[doc = include_str!("../../docs/recipes/configuration.md")]
 #[doc = include_str!("../../docs/recipes/discovery.md")]
-#[doc = include_str!("../../docs/recipes/membership.md")]
 #[doc = include_str!("../../docs/recipes/transactions.md")]
 #[doc = include_str!("../../docs/recipes.md")]
 #[doc = include_str!("../../docs/recipes/queue.md")]
@@ -42,14 +41,9 @@
 #[doc = include_str!("../../docs/first-lock.md")]
 #[doc = include_str!("../../docs/recipes/counting.md")]
 #[doc = include_str!("../../docs/recipes/once.md")]
-#[doc = include_str!("../../docs/recipes/read-write-lock.md")]
 #[doc = include_str!("../../docs/recipes/semaphore.md")]
-#[doc = include_str!("../../docs/recipes/several-locks.md")]
-#[doc = include_str!("../../docs/recipes/succession.md")]
 #[doc = include_str!("../../docs/recipes/guards.md")]
 #[doc = include_str!("../../docs/recipes/history.md")]
-#[doc = include_str!("../../docs/recipes/hold.md")]
-#[doc = include_str!("../../docs/recipes/follow.md")]
 struct Manual;
 
 mod barrier;

@@ -1,4 +1,4 @@
-//! The manual's lock examples, run against a competing client.
+//! The manual's `curl` example, and the lock examples that users pasted from earlier manuals, run against a competing client.
 
 use std::fs;
 use std::path::Path;
@@ -15,6 +15,10 @@ use tonic::Code;
 
 use crate::hold::{Call, lock};
 use crate::support::{Fixture, TIMEOUT, queued_leases};
+
+const HOLD_PAGE: &str = "docs/recipes/hold.md";
+const PASTED_EXAMPLES: &str = "tools/manual/pasted/lock-examples.md";
+const PASTED_FUNCTIONS: &str = "tools/manual/pasted/functions-c6dd0214.md";
 
 struct Language {
     /// The tag of its code blocks.
@@ -67,7 +71,7 @@ async fn command_for(language: &Language, directory: &Path) -> Command {
 
 /// Returns the first code block of a page that is in this language and contains `text`.
 fn block(page: &str, language: &Language, text: &str) -> String {
-    let path = format!("{}/../docs/{page}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../{page}", env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(path).expect("the page exists");
     let opening = format!("```{}\n", language.tag);
     let blocks = page.split(&opening).skip(1);
@@ -90,7 +94,7 @@ async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, 
     // The program itself, or the `hold` function that it imports.
     let calls_hold = match example.contains("/v1/hold") {
         true => example.clone(),
-        false => block("recipes/hold.md", language, "/v1/hold"),
+        false => block(PASTED_FUNCTIONS, language, "/v1/hold"),
     };
     assert!(calls_hold.contains("keep_on_disconnect"));
 
@@ -136,29 +140,29 @@ async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, 
 }
 
 #[tokio::test]
-async fn the_shell_example_of_the_http_page_excludes_a_competitor() {
-    excludes_a_competitor("http.md", &SHELL, "the lock is held", "deploy").await;
+async fn the_shell_example_of_the_hold_page_excludes_a_competitor() {
+    excludes_a_competitor(HOLD_PAGE, &SHELL, "the lock is held", "deploy").await;
 }
 
 #[tokio::test]
-async fn the_python_example_of_the_http_page_excludes_a_competitor() {
-    excludes_a_competitor("http.md", &PYTHON, "the lock is held", "deploy").await;
+async fn the_pasted_python_request_excludes_a_competitor() {
+    excludes_a_competitor(PASTED_EXAMPLES, &PYTHON, "the lock is held", "deploy").await;
 }
 
 #[tokio::test]
-async fn the_javascript_example_of_the_http_page_excludes_a_competitor() {
-    excludes_a_competitor("http.md", &JAVASCRIPT, "the lock is held", "deploy").await;
+async fn the_pasted_javascript_request_excludes_a_competitor() {
+    excludes_a_competitor(PASTED_EXAMPLES, &JAVASCRIPT, "the lock is held", "deploy").await;
 }
 
 #[tokio::test]
-async fn the_python_example_of_the_lock_recipe_excludes_a_competitor() {
-    excludes_a_competitor("recipes/lock.md", &PYTHON, "with token", "locks/orders/42").await;
+async fn the_pasted_python_function_excludes_a_competitor() {
+    excludes_a_competitor(PASTED_EXAMPLES, &PYTHON, "with token", "locks/orders/42").await;
 }
 
 #[tokio::test]
-async fn the_javascript_example_of_the_lock_recipe_excludes_a_competitor() {
+async fn the_pasted_javascript_function_excludes_a_competitor() {
     excludes_a_competitor(
-        "recipes/lock.md",
+        PASTED_EXAMPLES,
         &JAVASCRIPT,
         "with token",
         "locks/orders/42",
@@ -167,6 +171,6 @@ async fn the_javascript_example_of_the_lock_recipe_excludes_a_competitor() {
 }
 
 #[tokio::test]
-async fn the_go_example_of_the_lock_recipe_excludes_a_competitor() {
-    excludes_a_competitor("recipes/lock.md", &GO, "with token", "locks/orders/42").await;
+async fn the_pasted_go_function_excludes_a_competitor() {
+    excludes_a_competitor(PASTED_EXAMPLES, &GO, "with token", "locks/orders/42").await;
 }
