@@ -1,0 +1,19 @@
+package main
+
+import (
+	"context"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+)
+
+func init() { systems["etcd"] = etcdLock }
+
+func etcdLock(url, name string) lockFunc {
+	client, err := clientv3.NewFromURL(url)
+	check(err)
+	session, err := concurrency.NewSession(client, concurrency.WithTTL(ttlSeconds))
+	check(err)
+	mutex := concurrency.NewMutex(session, name)
+	return func(ctx context.Context) (unlockFunc, error) { return mutex.Unlock, mutex.Lock(ctx) }
+}
