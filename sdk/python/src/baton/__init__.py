@@ -18,6 +18,8 @@ from ._threaded.recipes import (
     View,
 )
 from ._threaded.runner import Signal
+from ._threaded.shards import Shard, ShardGroup, ShardWorker
+from .aio._shards import ShardConfig
 from .aio._worker import WorkerOptions
 from .errors import (
     BatonError,
@@ -26,6 +28,7 @@ from .errors import (
     Conflict,
     Deadlock,
     Denied,
+    Handoff,
     Invalid,
     JobFailed,
     Lost,
@@ -37,6 +40,7 @@ from .errors import (
     Unsupported,
 )
 from .records import Capabilities, DeadJob, Instance, KeyValue, Leader, NewJob, Pushed, QueuePolicy, QueueStats
+from .sharding import ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo, shard_of
 
 __all__ = [
     "Barrier",
@@ -52,6 +56,7 @@ __all__ = [
     "Denied",
     "Election",
     "Group",
+    "Handoff",
     "Hold",
     "Instance",
     "Invalid",
@@ -79,6 +84,14 @@ __all__ = [
     "Registration",
     "Semaphore",
     "Service",
+    "Shard",
+    "ShardConfig",
+    "ShardGroup",
+    "ShardGroupInfo",
+    "ShardOwner",
+    "ShardOwners",
+    "ShardWorker",
+    "ShardWorkerInfo",
     "Signal",
     "Unavailable",
     "Unsupported",
@@ -86,4 +99,5 @@ __all__ = [
     "Worker",
     "WorkerOptions",
     "aio",
+    "shard_of",
 ]

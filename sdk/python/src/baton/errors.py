@@ -26,6 +26,10 @@ class Lost(BatonError):
         self.code = code
 
 
+class Handoff(BatonError):
+    """The shard must move. It is still owned, so fenced writes work until the handler returns."""
+
+
 class Deadlock(BatonError):
     """Waiting would deadlock. The message describes the cycle."""
 

@@ -8,6 +8,8 @@ from ._locks import Hold, Lock, ReadWriteLock, Semaphore
 from ._primitives import Barrier, Counter, Latch, RateLimiter
 from ._queue import Queue
 from ._services import Group, Membership, Registration, Service
+from ._shard_worker import Shard, ShardWorker
+from ._shards import ShardGroup
 from ._view import View
 from ._worker import Job, Worker
 
@@ -29,6 +31,9 @@ __all__ = [
     "Registration",
     "Semaphore",
     "Service",
+    "Shard",
+    "ShardGroup",
+    "ShardWorker",
     "Signal",
     "View",
     "Worker",

@@ -1,0 +1,182 @@
+"""The ownerships of one shard worker in one session: their deadlines, and the calls that extend and end them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from ..errors import BatonError, Lost, OutcomeUnknown, Unavailable
+from . import wire
+from .engine import Engine
+from .session import _CLOCK_INTERVAL, Entry, Session
+from .timing import Interrupted, Signal, Slots, backoff, now, wait_any
+from .transport import ATTEMPT_TIMEOUT, Request, log
+from .wire import Json
+
+_RELEASE_BATCH = 1000
+
+
+def is_transient(error: BatonError) -> bool:
+    """Returns whether a worker should retry after this error."""
+    return type(error) in (Lost, Unavailable, OutcomeUnknown, BatonError)
+
+
+class Ownership(Entry):
+    """One grant of a shard. It is not a hold of the session, so it has no ID."""
+
+    def __init__(self, session: Session, listed: Json, deadline: float) -> None:
+        super().__init__(session, 0)
+        self.shard: str = listed["shard"]
+        self.token = int(listed["fencing_token"])
+        self.key = listed["key"]
+        self.stopping = Signal()
+        self.lost._subscribe(self.stopping._set)
+        self.release_requested._subscribe(self.stopping._set)
+        self._deadline = deadline
+        self._expired = False
+
+    def error(self) -> Lost | None:
+        if error := super().error():
+            return error
+        if not self.ended and now() >= self._deadline:
+            # Stored, so that a later response cannot revive the ownership.
+            self._expired = True
+        return Lost("the ownership was not extended before its deadline", "RENEWAL_FAILED") if self._expired else None
+
+    def signal_loss(self) -> None:
+        if not self.ended and (error := self.error()):
+            self.lose(error)
+
+    def extend(self, deadline: float) -> None:
+        self.signal_loss()
+        self._deadline = max(self._deadline, deadline)
+
+
+class ShardSync:
+    """Follows the shards that the server grants to a worker, and calls `on_grant` once for each ownership."""
+
+    def __init__(
+        self, engine: Engine, session: Session, group: str, worker: str, on_grant: Callable[[Ownership], object]
+    ) -> None:
+        self._engine = engine
+        self._session = session
+        self._scope = {"group": group, "session": session.id}
+        self._worker = worker
+        self._on_grant = on_grant
+        # Includes finished ownerships, which must not start again while the server lists them.
+        self._listed: dict[tuple[str, int], Ownership] = {}
+        self._deadline = 0.0
+        self._leaving = False
+        # Whether a sync has shown that the worker is no member, after which it is granted nothing.
+        self._left = False
+        # The number of ownerships that are not released yet.
+        self._unfinished = 0
+        self._done = Signal()
+        self._unreleased: list[Json] = []
+        self._releasing = Slots(1)
+
+    def leave(self) -> None:
+        """Asks for the release of every shard, including those that are granted later."""
+        self._leaving = True
+        for ownership in self._listed.values():
+            ownership.release_requested._set()
+        self._stop_if_done()
+
+    def _stop_if_done(self) -> None:
+        if self._leaving and self._left and not self._unfinished:
+            self._done._set()
+
+    async def run(self) -> None:
+        """Returns once the worker has left and owns nothing, or the session has ended."""
+        timer = self._engine.spawn(self._keep_deadline())
+        try:
+            await self._sync()
+        finally:
+            timer.cancel()
+            for ownership in self._listed.values():
+                if not ownership.ended:
+                    ownership.lose(ownership.error() or Lost("the ownership cannot be extended", "RENEWAL_FAILED"))
+
+    async def _keep_deadline(self) -> None:
+        while True:
+            if now() >= self._deadline:
+                for ownership in self._listed.values():
+                    ownership.signal_loss()
+            await wait_any(min(self._deadline if now() < self._deadline else math.inf, now() + _CLOCK_INTERVAL))
+
+    async def _sync(self) -> None:
+        session, version, failures, sent = self._session, "0", 0, 0.0
+        wait = session._ttl / 3
+
+        def on_send() -> None:
+            nonlocal sent
+            sent = now()
+
+        while not session.error() and not self._done.is_set():
+            request = Request(
+                "/v1/shards/sync",
+                {**self._scope, "worker": self._worker, "version": version, "wait_ms": wire.millis("wait", wait)},
+                deadline=math.inf,
+                until=(session.ended, self._done),
+                wait=wait,
+                attempt_timeout=min(session._ttl / 5, ATTEMPT_TIMEOUT),
+                on_send=on_send,
+            )
+            try:
+                response = await self._engine.send(request)
+            except Interrupted:
+                return
+            except BatonError as error:
+                session.note(error)
+                if not is_transient(error):
+                    raise
+                log.info("cannot sync the shards of %s: %s", self._scope, error)
+                await wait_any(now() + backoff(failures), session.ended)
+                failures += 1
+                continue
+            version, failures = response.get("version", "0"), 0
+            self._apply(response, sent + int(response.get("safe_ms", 0)) / 1000)
+            self._left = not response.get("is_member")
+            self._stop_if_done()
+
+    def _apply(self, response: Json, deadline: float) -> None:
+        self._deadline = max(self._deadline, deadline)
+        if not response.get("unchanged"):
+            listed = {(each["shard"], int(each["fencing_token"])): each for each in response.get("shards", ())}
+            for key in self._listed.keys() - listed.keys():
+                gone = self._listed.pop(key)
+                if not gone.ended:
+                    gone.lose(gone.error() or Lost("the server has revoked the ownership", "REVOKED"))
+            for key, each in listed.items():
+                if key not in self._listed:
+                    self._listed[key] = Ownership(self._session, each, deadline)
+                    self._unfinished += 1
+                    self._on_grant(self._listed[key])
+                if self._leaving or each.get("release_requested"):
+                    self._listed[key].release_requested._set()
+        for ownership in self._listed.values():
+            ownership.extend(deadline)
+
+    async def release(self, ownership: Ownership) -> None:
+        """Ends an ownership, retrying for as long as the session lives. Concurrent releases share a call."""
+        session, failures = self._session, 0
+        self._unreleased.append({"shard": ownership.shard, "fencing_token": str(ownership.token)})
+        await self._releasing.acquire(math.inf)
+        try:
+            body = {**self._scope, "shards": self._unreleased[:_RELEASE_BATCH]}
+            del self._unreleased[:_RELEASE_BATCH]
+            while body["shards"] and not session.error():
+                try:
+                    await self._engine.send(Request("/v1/shards/release", body, until=(session.ended,)))
+                    return
+                except Interrupted:
+                    return
+                except BatonError as error:
+                    log.warning("cannot release shards of %s; retrying: %s", self._scope, error)
+                    session.note(error)
+                    await wait_any(now() + backoff(failures), session.ended)
+                    failures += 1
+        finally:
+            self._releasing.release()
+            self._unfinished -= 1
+            self._stop_if_done()

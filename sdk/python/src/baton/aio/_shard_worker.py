@@ -1,0 +1,253 @@
+"""Shard workers."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import random
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from typing import Any
+
+from .._core import wire
+from .._core.claimant import Claimant, Ticket
+from .._core.engine import EngineRef
+from .._core.session import Entry
+from .._core.shard_sync import Ownership, ShardSync, is_transient
+from .._core.timing import Signal, backoff, now, uncancellable, wait_any
+from .._core.transport import log
+from ..errors import BatonError, Closed, Conflict, Handoff, Lost
+from ..records import Data
+from ._locks import Hold
+from ._worker import _handling, calling_worker
+
+_RESTART_DELAY_MIN = 0.5
+_RESTART_DELAY_MAX = 30.0
+
+
+class Shard:
+    """An owned shard. A loss cancels its handler. A handoff does not, so that the handler can finish its work."""
+
+    def __init__(self, engine: EngineRef, ownership: Ownership) -> None:
+        self._ownership = ownership
+        self._hold = Hold(Claimant(engine, {"shard": ownership.shard}, None), Ticket(None, block=False), ownership)
+        self.id: str = ownership.shard
+        """Name of the shard. Counted shards are named "0", "1" and so on."""
+        self.token: int = ownership.token
+        """Fencing token, greater than that of every earlier owner."""
+        self.lost: Signal = ownership.lost
+        """Fires when the ownership is lost."""
+        self.stopping: Signal = ownership.stopping
+        """Fires when the handler should return, because of a handoff or a loss."""
+
+    def __repr__(self) -> str:
+        return f"<shard {self.id!r} with token {self.token}>"
+
+    def check(self) -> None:
+        """Raises `Lost` if the ownership is unsafe, or `Handoff` if the shard must move. Does no IO."""
+        self._ownership.check()
+        if self._ownership.release_requested.is_set():
+            raise Handoff(f"shard {self.id!r} is being handed off")
+
+    async def put(self, key: Data, value: Data) -> None:
+        """Writes a key, like `write`."""
+        await self._hold.put(key, value)
+
+    async def delete(self, key: Data) -> None:
+        """Deletes a key, like `write`."""
+        await self._hold.delete(key)
+
+    async def write(
+        self,
+        *,
+        put: Mapping[str, Data] | Mapping[bytes, Data] | Mapping[Data, Data] | None = None,
+        delete: Iterable[Data] = (),
+    ) -> None:
+        """Writes and deletes keys in one fenced transaction, also during a handoff. Raises `Lost` after a loss."""
+        await self._hold.write(put=put, delete=delete)
+
+
+class ShardWorker:
+    """A member of a shard group that runs a handler for each shard it owns. Start it with `await` or `async with`."""
+
+    def __init__(
+        self,
+        engine: EngineRef,
+        group: str,
+        prepare: Callable[[], Awaitable[object]],
+        handler: Callable[[Shard], Awaitable[object]],
+        worker_id: str | None,
+        address: str,
+        weight: int,
+    ) -> None:
+        self.id: str = f"~{os.urandom(8).hex()}" if worker_id is None else worker_id
+        """The worker's ID in the group."""
+        self._engine = engine
+        self._group = group
+        self._prepare = prepare
+        self._handler = handler
+        self._registration = {"id": self.id, "address": address, "weight": wire.count("weight", weight)}
+        # The task of each shard's latest ownership, which its successor waits for.
+        self._latest: dict[str, asyncio.Task[None]] = {}
+        self._restart_delays: dict[str, float] = {}
+        self._started = False
+        self._error: Exception | None = None
+        self._stopping = Signal()
+        self._finished = Signal()
+
+    def __await__(self) -> Generator[Any, None, ShardWorker]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> ShardWorker:
+        engine = self._engine()
+        engine.ensure_open()
+        if engine.stopping.is_set():
+            raise Closed("the client is closing")
+        if not self._started:
+            for other in engine.running.values():
+                # Both would share the session, and therefore every ownership.
+                if isinstance(other, ShardWorker) and (other._group, other.id) == (self._group, self.id):
+                    raise Conflict(f"the client already runs worker {self.id!r} in shard group {self._group!r}")
+            self._started = True
+            engine.running[self._finished] = self
+            engine.spawn(self._run())
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self.stop()
+
+    async def stop(self) -> None:
+        """Leaves the group and hands off every shard. If a handler calls this method, it only begins the stop."""
+        self._stopping._set()
+        if self._finished in self._engine().running and calling_worker() is not self:
+            await self._finished.wait()
+
+    async def wait(self) -> None:
+        """Waits until the worker has stopped. Raises the error that stopped it, such as `Lost` if it was replaced."""
+        await self._finished.wait()
+        if self._error:
+            raise self._error
+
+    def _fail(self, error: Exception) -> None:
+        log.warning("worker %r of shard group %r is stopping: %s", self.id, self._group, error)
+        self._error = self._error or error
+        self._stopping._set()
+
+    async def _run(self) -> None:
+        engine = self._engine()
+        engine.stopping._subscribe(self._stopping._set)
+        terms: set[asyncio.Task[None]] = set()
+        try:
+            while entry := await self._join():
+                # Handlers that outlive their session must not delay the next term.
+                term = engine.spawn(self._serve(entry))
+                terms.add(term)
+                term.add_done_callback(terms.discard)
+                await wait_any(math.inf, term, entry.session.ended)
+        except Exception as error:
+            self._fail(error)
+        finally:
+            self._stopping._set()
+            if terms:
+                await uncancellable(asyncio.wait(terms))
+            engine.stopping._unsubscribe(self._stopping._set)
+            del engine.running[self._finished]
+            self._finished._set()
+
+    async def _join(self) -> Entry | None:
+        """Joins the group through any outage. Returns None once the worker is stopping."""
+        failures = 0
+        while not self._stopping.is_set():
+            try:
+                await self._prepare()
+                body = {"shard_group": self._group, "worker": self._registration}
+                return await self._engine().acquire(body, None, self._stopping)
+            except Closed:
+                break
+            except BatonError as error:
+                if not is_transient(error) or (isinstance(error, Lost) and error.code == "REPLACED"):
+                    raise
+                log.warning("cannot join shard group %r; retrying: %s", self._group, error)
+                await wait_any(now() + backoff(failures), self._stopping)
+                failures += 1
+        return None
+
+    async def _serve(self, membership: Entry) -> None:
+        """Serves one membership, until all of its handlers have returned."""
+        engine, session = self._engine(), membership.session
+        tasks: set[asyncio.Task[None]] = set()
+
+        def start(ownership: Ownership) -> None:
+            task = engine.spawn(self._own(sync, ownership, self._latest.get(ownership.shard)))
+            self._latest[ownership.shard] = task
+            tasks.add(task)
+            task.add_done_callback(tasks.discard)
+
+        async def follow() -> None:
+            try:
+                await sync.run()
+            except Exception as error:
+                self._fail(error)
+
+        sync = ShardSync(engine, session, self._group, self.id, start)
+        # An entry that is never sent keeps a lost session from being closed under the handlers.
+        pin = session.add_entry()
+        following = engine.spawn(follow())
+        try:
+            await wait_any(math.inf, self._stopping, membership.lost, following)
+            if (loss := membership.error()) and loss.code == "REPLACED":
+                self._fail(loss)
+            # Leaving first keeps the released shards from being granted to this worker again.
+            await session.release(membership, hurry=True)
+            sync.leave()
+            await following
+        finally:
+            following.cancel()
+            if tasks:
+                await uncancellable(asyncio.wait(tasks))
+            await session.release(pin)
+
+    async def _own(self, sync: ShardSync, ownership: Ownership, previous: asyncio.Task[None] | None) -> None:
+        if previous:
+            await wait_any(math.inf, previous)
+        ownership.signal_loss()
+        if not ownership.stopping.is_set() and not self._stopping.is_set():
+            await self._handle(ownership)
+        else:
+            await ownership.stopping.wait()
+        ownership.end()
+        await sync.release(ownership)
+        if self._latest[ownership.shard] is asyncio.current_task():
+            del self._latest[ownership.shard]
+
+    async def _handle(self, ownership: Ownership) -> None:
+        """Runs the handler, and backs off if it ended without being asked to."""
+        shard, began = Shard(self._engine, ownership), now()
+        handler = asyncio.ensure_future(self._call(shard))
+        try:
+            await wait_any(math.inf, handler, ownership.lost)
+        finally:
+            if handler.cancel():
+                ownership.lose(Lost("the worker was cancelled", "RELEASED"))
+                await uncancellable(wait_any(math.inf, handler))
+        raised = None if handler.cancelled() else handler.result()
+        last_delay = self._restart_delays.pop(shard.id, 0)
+        if loss := ownership.error():
+            log.warning("shard %r of group %r is lost: %s", shard.id, self._group, loss)
+        asked = bool(loss) or ownership.stopping.is_set()
+        if raised and not (asked and isinstance(raised, (Handoff, Lost))):
+            log.error("the handler of shard %r of group %r failed", shard.id, self._group, exc_info=raised)
+        elif not asked:
+            log.warning("the handler of shard %r of group %r returned without being asked to", shard.id, self._group)
+        if not asked:
+            doubled = 2 * last_delay if now() - began < _RESTART_DELAY_MAX else 0
+            delay = self._restart_delays[shard.id] = min(max(doubled, _RESTART_DELAY_MIN), _RESTART_DELAY_MAX)
+            await ownership.stopping.wait(delay * random.uniform(0.5, 1.0))
+
+    async def _call(self, shard: Shard) -> Exception | None:
+        _handling.set((self, shard._ownership))
+        try:
+            await self._handler(shard)
+        except Exception as raised:
+            return raised
+        return None
