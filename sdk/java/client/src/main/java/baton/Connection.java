@@ -57,11 +57,12 @@ final class Connection {
         return out != null;
     }
 
-    /** Connects, with TLS unless {@code tls} is null. */
-    void connect(SSLContext tls) throws IOException {
+    /** Connects to one of the host's addresses, with TLS unless {@code tls} is null. The index wraps around. */
+    void connect(int addressIndex, SSLContext tls) throws IOException {
+        InetAddress[] addresses = InetAddress.getAllByName(endpoint.host());
         Socket socket = channel.socket();
         socket.setTcpNoDelay(true);
-        socket.connect(new InetSocketAddress(InetAddress.getByName(endpoint.host()), endpoint.port()));
+        socket.connect(new InetSocketAddress(addresses[addressIndex % addresses.length], endpoint.port()));
         if (tls != null) {
             SSLSocket secure =
                     (SSLSocket) tls.getSocketFactory().createSocket(socket, endpoint.host(), endpoint.port(), true);
@@ -83,7 +84,14 @@ final class Connection {
                 + "\r\nContent-Type: application/json\r\nContent-Length: " + body.length + "\r\n" + headers + "\r\n";
         byte[] request = Arrays.copyOf(head.getBytes(StandardCharsets.US_ASCII), head.length() + body.length);
         System.arraycopy(body, 0, request, head.length(), body.length);
-        out.write(request);
+        try {
+            out.write(request);
+        } catch (IOException e) {
+            // A server that refuses a large body responds and closes the connection without reading the rest.
+            int refusal = readHead();
+            keepAlive = false;
+            return refusal;
+        }
         int status = readHead();
         while (status < 200) {
             status = readHead();

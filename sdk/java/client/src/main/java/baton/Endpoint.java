@@ -5,6 +5,9 @@ import java.util.regex.Pattern;
 
 /** The address of a member. {@code host} has no brackets. */
 record Endpoint(String host, int port, boolean tls) {
+    /** Applies with any scheme, as in batonctl. */
+    private static final int DEFAULT_PORT = 2379;
+
     private static final Pattern SYNTAX =
             Pattern.compile("(?:(https?)://)?(?:\\[([0-9a-fA-F:.]+)]|([\\w.-]+))(?::([^/]*))?/?");
 
@@ -17,10 +20,10 @@ record Endpoint(String host, int port, boolean tls) {
         String host = parts.group(2) == null ? parts.group(3) : parts.group(2);
         String port = parts.group(4);
         boolean tls = scheme == null ? tlsByDefault : scheme.equals("https");
-        if (port == null && scheme != null) {
-            return new Endpoint(host, tls ? 443 : 80, tls);
+        if (port == null) {
+            return new Endpoint(host, DEFAULT_PORT, tls);
         }
-        int number = port != null && port.matches("\\d{1,5}") ? Integer.parseInt(port) : 0;
+        int number = port.matches("\\d{1,5}") ? Integer.parseInt(port) : 0;
         if (number < 1 || number > 65535) {
             throw invalid(text, "the port must be a number from 1 to 65535");
         }

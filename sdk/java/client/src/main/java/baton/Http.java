@@ -6,7 +6,9 @@ import java.net.ProtocolException;
 import java.net.SocketTimeoutException;
 import java.util.ArrayDeque;
 import java.util.Deque;
+import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import javax.net.ssl.SSLContext;
 
@@ -21,6 +23,9 @@ final class Http {
     private final Threads threads;
     private final Deque<Connection> idle = new ArrayDeque<>();
     private final Deque<Connection> idleUrgent = new ArrayDeque<>();
+    /** For a host with several addresses, selects the one to connect to. */
+    private final Map<Endpoint, Integer> addressIndexes = new ConcurrentHashMap<>();
+
     private boolean closed;
 
     Http(Settings settings, Threads threads) {
@@ -95,8 +100,14 @@ final class Http {
     private void connect(Call call, Connection connection, long timeout) throws IOException {
         SSLContext tls = connection.endpoint.tls() ? settings.tls.context() : null;
         Future<?> watchdog = watch(call, connection, timeout);
+        int addressIndex = addressIndexes.getOrDefault(connection.endpoint, 0);
         try {
-            connection.connect(tls);
+            connection.connect(addressIndex, tls);
+        } catch (IOException e) {
+            if (!call.wasAborted()) {
+                addressIndexes.merge(connection.endpoint, addressIndex + 1, Math::max);
+            }
+            throw e;
         } finally {
             watchdog.cancel(false);
         }
@@ -138,6 +149,12 @@ final class Http {
             return BatonException.of("the server does not support " + call.path + "; upgrade batond", "UNSUPPORTED");
         } else if (error.raw("code") instanceof Number code && error.raw("message") instanceof String message) {
             return BatonException.of(message, reasonOfOlderServer(code.intValue()));
+        } else if (status == 413) {
+            // A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
+            return BatonException.of(
+                    "a proxy refused the request to " + call.path + " as too large (HTTP status 413); send less data,"
+                            + " or raise the proxy's limit, such as nginx's client_max_body_size",
+                    "INVALID_ARGUMENT");
         }
         throw new ProtocolException("HTTP status " + status + " without a Baton error");
     }

@@ -45,6 +45,12 @@ class SettingsTest {
     }
 
     @Test
+    void theDefaultPortIsThatOfBatonctl() {
+        Settings settings = from("BATONCTL_ENDPOINTS", "a,https://b/,[::1]");
+        assertEquals("[http://a:2379, https://b:2379, http://[::1]:2379]", settings.endpoints.toString());
+    }
+
+    @Test
     void durationsHaveGoSyntax() {
         assertEquals(Clock.millis(90_500), from("BATON_TTL", "1m30.5s").ttl);
     }
@@ -58,7 +64,7 @@ class SettingsTest {
     @ParameterizedTest
     @CsvSource({
         "BATON_ENDPOINTS, h:abc, the port must be a number",
-        "BATON_ENDPOINTS, h, the port must be a number",
+        "BATON_ENDPOINTS, h:, the port must be a number",
         "BATON_ENDPOINTS, h:70000, the port must be a number",
         "BATON_ENDPOINTS, ftp://h:1, expected host:port",
         "BATON_ENDPOINTS, ',', at least one",

@@ -8,6 +8,8 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.net.InetSocketAddress;
+import java.net.Socket;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
@@ -132,6 +134,26 @@ class TransportTest {
                 Client client = clientOf(server).build()) {
             client.config("p/", values -> seen.add(values.get("k")));
             assertEquals(List.of("a", "b"), List.of(seen.take(), seen.take()));
+        }
+    }
+
+    @Test
+    void aRequestThatIsTooLargeForAProxyIsInvalid() throws Exception {
+        try (MockServer proxy = new MockServer(request -> response(413, "<html>"));
+                Client client = clientOf(proxy).build()) {
+            assertThrows(InvalidException.class, () -> client.kv().put("k", "v"));
+        }
+    }
+
+    @Test
+    void aHostIsReachedThroughItsSecondAddress() throws Exception {
+        try (MockServer server = new MockServer(request -> SEVEN);
+                Socket refusing = new Socket();
+                Client client =
+                        clientOf().endpoints("members.test:" + server.port()).build()) {
+            // The file src/test/hosts lists this address first.
+            refusing.bind(new InetSocketAddress("127.0.0.2", server.port()));
+            assertEquals(7, client.counter("c").get());
         }
     }
 }
