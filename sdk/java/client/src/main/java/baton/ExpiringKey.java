@@ -31,8 +31,17 @@ public final class ExpiringKey {
                 Arguments.positiveMillis("ttl", ttl), context.settings.label(), Clock.after(context.settings.timeout));
         long newLease = context.transport.run(open).number("session");
         Json put = Writes.key(key).with("value", Arguments.utf8(value)).with("lease", newLease);
-        Json response =
-                context.transport.write("/v3/kv/txn", new Writes().put(put).onlyIf(isOurs()));
+        Json response;
+        try {
+            response =
+                    context.transport.write("/v3/kv/txn", new Writes().put(put).onlyIf(isOurs()));
+        } catch (BatonException e) {
+            if (createRevision == 0) {
+                // The key may have been created, and the caller gets no handle to delete it with.
+                Session.revoke(context.transport, newLease);
+            }
+            throw e;
+        }
         if (!response.flag("succeeded")) {
             Session.revoke(context.transport, newLease);
             return false;

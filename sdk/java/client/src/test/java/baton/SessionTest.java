@@ -103,4 +103,14 @@ class SessionTest {
             }
         }
     }
+
+    @Test
+    void anExpiringKeyWhoseCreationIsInDoubtIsRevoked() throws Exception {
+        String opened = response(200, "{'session':'1'}");
+        try (MockServer server = new MockServer(request -> request.path().endsWith("txn") ? null : opened);
+                Client client = clientOf(server).timeout(Duration.ofSeconds(3)).build()) {
+            assertThrows(OutcomeUnknownException.class, () -> client.kv().putIfAbsent("k", "v", Duration.ofHours(1)));
+            assertEquals(1, server.requestsTo("/v1/session/close").get(0).body().number("session"));
+        }
+    }
 }
