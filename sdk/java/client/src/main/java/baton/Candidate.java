@@ -85,6 +85,6 @@ public final class Candidate implements AutoCloseable {
     @Override
     public void close() {
         stop();
-        task.join();
+        task.joinUnlessExiting();
     }
 }

@@ -125,7 +125,9 @@ public final class Client implements AutoCloseable {
 
     /**
      * Closes the workers, candidates and watches, and waits for their work. Then signals the loss of the remaining
-     * holds, releases them, and ends all threads and connections. Further calls do nothing.
+     * holds, releases them, and ends all threads and connections. Further calls only wait for the first.
+     *
+     * <p>Called from a handler, a candidate's work or a listener, it returns at once and finishes in the background.
      */
     @Override
     public void close() {

@@ -15,7 +15,7 @@ final class Context {
     private final ReentrantLock opening = new ReentrantLock();
     private final Set<Stoppable> tasks = new HashSet<>();
     private volatile Session session;
-    private boolean closing;
+    private Thread closer;
     private boolean sessionsClosed;
 
     /** The two steps that end a task. They are separate so that the grace periods of all workers overlap. */
@@ -62,7 +62,7 @@ final class Context {
 
     /** Starts the thread of a task that {@link #close} ends while the session is still alive. */
     synchronized void start(Stoppable task, Thread thread) {
-        if (closing) {
+        if (closer != null) {
             throw new ClosedException("the client is closed");
         }
         tasks.add(task);
@@ -74,15 +74,25 @@ final class Context {
     }
 
     void close() {
-        List<Stoppable> running;
-        synchronized (this) {
-            if (closing) {
-                return;
-            }
-            closing = true;
-            running = List.copyOf(tasks);
+        Thread closing = beginClosing();
+        // The closer waits for the client's threads, so they must not wait for the closer.
+        if (!threads.includesCurrent()) {
+            threads.joinUnlessExiting(closing);
         }
-        running.forEach(task -> task.stop().run());
+    }
+
+    private synchronized Thread beginClosing() {
+        if (closer == null) {
+            List<Stoppable> running = List.copyOf(tasks);
+            running.forEach(task -> task.stop().run());
+            closer = new Thread(() -> finishClosing(running), "baton-close");
+            closer.setDaemon(false);
+            closer.start();
+        }
+        return closer;
+    }
+
+    private void finishClosing(List<Stoppable> running) {
         running.forEach(task -> task.join().run());
         synchronized (this) {
             sessionsClosed = true;

@@ -76,6 +76,11 @@ final class Task {
         Threads.join(thread, Clock.NEVER);
     }
 
+    /** The wait of a {@code close} method, which a shutdown hook may call. */
+    void joinUnlessExiting() {
+        context.threads.joinUnlessExiting(thread);
+    }
+
     /** Waits for the thread, and throws what ended it, if anything. */
     void await() throws InterruptedException, ExecutionException {
         thread.join();

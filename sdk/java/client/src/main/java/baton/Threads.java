@@ -9,6 +9,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 
 /** The daemon threads of one client. Each starts on first use. */
 final class Threads {
@@ -16,6 +17,8 @@ final class Threads {
 
     /** Limits how long {@link #close} waits for a thread that is stuck in a callback or a DNS lookup. */
     private static final long JOIN_TIMEOUT = Clock.millis(5000);
+
+    private static final long EXIT_CHECK_INTERVAL = Clock.millis(500);
 
     private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
     private final ScheduledThreadPoolExecutor timer =
@@ -69,6 +72,28 @@ final class Threads {
         callbacks.shutdown();
         long deadline = Clock.after(JOIN_TIMEOUT);
         threads.forEach(thread -> join(thread, deadline));
+    }
+
+    boolean includesCurrent() {
+        return threads.contains(Thread.currentThread());
+    }
+
+    /**
+     * Like {@link #join}, but gives up once a callback has called {@link System#exit}. That call never returns, and
+     * waits for the shutdown hooks, so a hook that waited for the callback would keep the JVM and its holds alive.
+     */
+    void joinUnlessExiting(Thread thread) {
+        do {
+            join(thread, Clock.after(EXIT_CHECK_INTERVAL));
+        } while (thread.isAlive()
+                && thread != Thread.currentThread()
+                && threads.stream().noneMatch(Threads::isExiting));
+    }
+
+    private static boolean isExiting(Thread thread) {
+        return Stream.of(thread.getStackTrace())
+                .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime")
+                        && frame.getMethodName().equals("exit"));
     }
 
     /** Waits for a thread to end, unless it is the calling thread. */

@@ -79,6 +79,6 @@ public final class Watch<T> implements AutoCloseable {
     @Override
     public void close() {
         task.stop();
-        task.join();
+        task.joinUnlessExiting();
     }
 }

@@ -110,7 +110,7 @@ public final class Worker implements AutoCloseable {
         runner = new JobRunner(handler, options.onError);
         pool = context.threads.pool("job", concurrency);
         task = new Task(context, "worker");
-        task.start(this::work, new Context.Stoppable(this::stop, this::join));
+        task.start(this::work, new Context.Stoppable(this::stop, task::join));
     }
 
     private void work() {
@@ -260,12 +260,6 @@ public final class Worker implements AutoCloseable {
         task.await();
     }
 
-    private void join() {
-        if (!isHandlerThread.get()) {
-            task.join();
-        }
-    }
-
     /**
      * Stops claiming jobs and waits for the handlers. After the grace period it interrupts them, and each job whose
      * handler then throws returns to the queue without counting an attempt.
@@ -273,6 +267,8 @@ public final class Worker implements AutoCloseable {
     @Override
     public void close() {
         stop();
-        join();
+        if (!isHandlerThread.get()) {
+            task.joinUnlessExiting();
+        }
     }
 }

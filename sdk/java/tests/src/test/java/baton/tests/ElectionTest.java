@@ -15,6 +15,8 @@ import baton.Hold;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
 import java.io.IOException;
+import java.nio.file.Path;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CountDownLatch;
@@ -87,5 +89,31 @@ class ElectionTest {
         assertInstanceOf(
                 IOException.class,
                 assertThrows(ExecutionException.class, candidate::await).getCause());
+    }
+
+    @Test
+    void aLeaderCanExitAlthoughAShutdownHookClosesTheClient(BatonServer server) throws Exception {
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+        ProcessBuilder command = new ProcessBuilder(
+                java, "-cp", System.getProperty("java.class.path"), ExitingLeader.class.getName(), server.url());
+        Process process = command.start();
+        try {
+            assertEquals(ExitingLeader.STATUS, process.waitFor());
+        } finally {
+            process.destroyForcibly();
+        }
+    }
+
+    static final class ExitingLeader {
+        static final int STATUS = 42;
+
+        private ExitingLeader() {}
+
+        public static void main(String[] arguments) throws Exception {
+            Client client =
+                    Client.builder().environment(Map.of()).endpoints(arguments).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::close));
+            client.election("exiting").run("a", term -> System.exit(STATUS)).await();
+        }
     }
 }

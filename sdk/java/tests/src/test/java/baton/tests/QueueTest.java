@@ -187,4 +187,32 @@ class QueueTest {
                 InvalidException.class,
                 assertThrows(ExecutionException.class, worker::await).getCause());
     }
+
+    @Test
+    void aHandlerThatClosesItsClientLetsAllRunningJobsFinish(Client client, Client other) throws Exception {
+        client.queue("closing").pushMany(List.of(NewJob.of("slow"), NewJob.of("close")));
+        CountDownLatch started = new CountDownLatch(2);
+        CountDownLatch closed = new CountDownLatch(1);
+        client.queue("closing").work(2, job -> {
+            started.countDown();
+            started.await();
+            if (job.text().equals("close")) {
+                client.close();
+                closed.countDown();
+            }
+            closed.await();
+        });
+        closed.await();
+        client.close();
+        assertEquals(EMPTY, other.queue("closing").stats());
+    }
+
+    @Test
+    void resultsThatAreTooLargeFailTheJob(Client client) throws Exception {
+        JobQueue queue = client.queue("large");
+        queue.push("x");
+        queue.worker().attempts(1).start(job -> job.setResult("k", new byte[12 << 20]));
+        await(() -> queue.stats().dead() == 1);
+        assertTrue(queue.dead().allMatch(job -> job.lastError().contains("exceeds the limit")));
+    }
 }
