@@ -19,7 +19,9 @@ type Client struct {
 	stop     context.CancelCauseFunc
 	// work has the workers, candidates and registrations, and background has the sessions' goroutines.
 	work, background taskGroup
-	closeOnce        sync.Once
+	// callers has the goroutines that run the application's functions for Work and Lead.
+	callers   goroutineSet
+	closeOnce sync.Once
 
 	mu      sync.Mutex
 	closed  bool
@@ -49,14 +51,25 @@ func New(options Options) (*Client, error) {
 	return c, nil
 }
 
-// Close stops [Work] and [Client.Lead], and waits until their functions have returned, so do not call it from one of
-// them. It then marks the remaining holds as lost, releases them by closing the session, and closes all connections.
+// Close stops [Work] and [Client.Lead], and waits until their functions have returned. It then marks the remaining holds
+// as lost, releases them by closing the session, and closes all connections.
+//
+// Called from one of these functions, Close returns at once and finishes in the background; a call from any other goroutine
+// waits for that. Such a function must therefore not wait for another goroutine that calls Close.
 //
 // Close returns an error if the cluster could not be told, in which case the holds expire after the TTL. Further calls
 // return nil.
 func (c *Client) Close() (err error) {
+	c.stop(closedError())
+	if c.callers.hasCurrent() {
+		go func() {
+			if err := c.Close(); err != nil {
+				c.t.log.Warn("baton: cannot close the session, so it will expire", "error", err)
+			}
+		}()
+		return nil
+	}
 	c.closeOnce.Do(func() {
-		c.stop(closedError())
 		c.work.close()
 
 		c.mu.Lock()

@@ -17,6 +17,7 @@ func (c *Client) Lead(ctx context.Context, election, value string, work func(con
 		return err
 	}
 	defer end()
+	defer c.callers.addCurrent()()
 	for failures := 0; ; failures++ {
 		h, err := c.Election(election).acquisition(value, nil).acquire(ctx, ctx)
 		again := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrLost)

@@ -59,6 +59,18 @@ func TestCloseKeepsTheLeadershipUntilTheWorkHasEnded(t *testing.T) {
 	equal(t, must(s.Client.Election("e").Leader(ctx))(t), nil)
 }
 
+func TestALeaderCanCloseItsClient(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(baton.Options{})
+	stopped := async(func() error {
+		return c.Lead(ctx, "e", "me", func(term context.Context, h *baton.Hold) error {
+			return errors.Join(c.Close(), h.Put(ctx, "last-words", nil), term.Err())
+		})
+	})
+	is(t, receive(t, stopped), baton.ErrClosed)
+	must(s.Client.Get(ctx, "last-words"))(t)
+}
+
 func TestAWaitingCandidateEndsWithItsContext(t *testing.T) {
 	ctx, s := start(t)
 	must(s.Client.Election("e").Campaign(ctx, "leader"))(t)

@@ -23,7 +23,11 @@ const (
 	laneCount
 )
 
-const shortCallsMax = 8
+const (
+	shortCallsMax = 8
+	// defaultPort applies with any scheme, as in batonctl.
+	defaultPort = "2379"
+)
 
 var errFailedOver = errors.New("the client has failed over to another endpoint")
 
@@ -107,6 +111,9 @@ func parseEndpoint(text string, secure bool) (string, error) {
 	address = strings.TrimSuffix(address, "/")
 	if strings.ContainsAny(address, "/?#") {
 		return invalid("a path or query is not allowed")
+	}
+	if !strings.Contains(address, ":") || strings.HasSuffix(address, "]") {
+		address += ":" + defaultPort
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" {

@@ -67,7 +67,7 @@ func TestCredentialsFollowBatonctlsRules(t *testing.T) {
 
 func TestEndpointsAreNormalized(t *testing.T) {
 	for scheme, skipVerify := range map[string]string{"http": "false", "https": "true"} {
-		setEnvironment(t, "BATON_ENDPOINTS= a:1 ,,[::1]:2,http://b:3/,https://c:4", "BATON_INSECURE_SKIP_TLS_VERIFY="+skipVerify)
+		setEnvironment(t, "BATON_ENDPOINTS= a:1 ,,[::1]:2,http://b:3/,https://c:4,d,https://[::1]/", "BATON_INSECURE_SKIP_TLS_VERIFY="+skipVerify)
 		c, err := New(Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +76,8 @@ func TestEndpointsAreNormalized(t *testing.T) {
 		for _, member := range c.t.endpoints.all {
 			got = append(got, member.url)
 		}
-		if want := []string{scheme + "://a:1", scheme + "://[::1]:2", "http://b:3", "https://c:4"}; !reflect.DeepEqual(got, want) {
+		want := []string{scheme + "://a:1", scheme + "://[::1]:2", "http://b:3", "https://c:4", scheme + "://d:2379", "https://[::1]:2379"}
+		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -85,7 +86,7 @@ func TestEndpointsAreNormalized(t *testing.T) {
 func TestInvalidOptionsNameTheProblem(t *testing.T) {
 	for variable, want := range map[string]string{
 		"BATON_ENDPOINTS=h:abc":             `endpoint "h:abc": the port must be a number`,
-		"BATON_ENDPOINTS=h":                 "must be host:port",
+		"BATON_ENDPOINTS=::1":               "must be host:port",
 		"BATON_ENDPOINTS=unix://h:1":        "the scheme must be http or https",
 		"BATON_ENDPOINTS=http://h:1/v1":     "a path or query is not allowed",
 		"BATON_ENDPOINTS=,":                 "at least one host:port",

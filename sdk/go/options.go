@@ -18,7 +18,7 @@ import (
 // BATONCTL_X, then ETCDCTL_X, where X is the name in parentheses.
 type Options struct {
 	// Endpoints lists the cluster's members as host:port or as URLs (ENDPOINTS, separated by commas). An endpoint without
-	// a scheme uses TLS if any TLS option is set. Default: 127.0.0.1:2379.
+	// a scheme uses TLS if any TLS option is set, and one without a port uses 2379. Default: 127.0.0.1:2379.
 	Endpoints []string
 	// TTL is how long the holds outlive a process that has crashed (only BATON_TTL). Default: 10 s.
 	TTL time.Duration

@@ -218,6 +218,32 @@ func TestRefusedResultsFailTheJob(t *testing.T) {
 	awaitStats(ctx, t, q, baton.QueueStats{Dead: 1, IdleWorkers: 1})
 }
 
+func TestResultsThatAreTooLargeForAProxyFailTheJob(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.set("/v1/queue/acknowledge", func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		http.Error(w, "<html>Request Entity Too Large</html>", http.StatusRequestEntityTooLarge)
+	})
+	q := p.client(t, baton.Options{}).Queue("q")
+	must(q.Push(ctx, "job"))(t)
+	w := startWorker[string](ctx, t, q, baton.Attempts(1))
+	receive(t, w.attempts).result <- nil
+	is(t, receive(t, w.errors), baton.ErrInvalid)
+	awaitStats(ctx, t, q, baton.QueueStats{Dead: 1, IdleWorkers: 1})
+}
+
+func TestAHandlerCanCloseItsClientAndIsStillAcknowledged(t *testing.T) {
+	ctx, s := start(t)
+	c, q := s.NewClient(baton.Options{}), s.Client.Queue("q")
+	must(q.PushMany(ctx, []baton.NewJob{{Payload: "close"}, {Payload: "next"}}))(t)
+	stopped := async(func() error {
+		return baton.Work(ctx, c.Queue("q"), func(context.Context, *textJob) error { return c.Close() })
+	})
+	is(t, receive(t, stopped), baton.ErrClosed)
+	equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1})
+	eventually(t, "the client is closed", func() bool { return errors.Is(errorOf(c.Get(ctx, "k")), baton.ErrClosed) })
+}
+
 func TestAStoppingWorkerReturnsUnfinishedJobsWithoutAnAttempt(t *testing.T) {
 	ctx, s := start(t)
 	q := s.Client.Queue("q")

@@ -1,7 +1,9 @@
 package baton
 
 import (
+	"bytes"
 	"context"
+	"runtime"
 	"sync"
 )
 
@@ -42,6 +44,31 @@ func (g *taskGroup) close() {
 	g.closed = true
 	g.mu.Unlock()
 	g.running.Wait()
+}
+
+// goroutineSet lets a function without a context, such as Close, tell whether it would wait for its own caller.
+type goroutineSet struct{ ids sync.Map }
+
+// addCurrent adds the calling goroutine until remove is called. Calls may be nested.
+func (s *goroutineSet) addCurrent() (remove func()) {
+	id := goroutineID()
+	_, nested := s.ids.LoadOrStore(id, nil)
+	return func() {
+		if !nested {
+			s.ids.Delete(id)
+		}
+	}
+}
+
+func (s *goroutineSet) hasCurrent() bool {
+	_, found := s.ids.Load(goroutineID())
+	return found
+}
+
+// goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has no accessor.
+func goroutineID() string {
+	var header [64]byte
+	return string(bytes.Fields(header[:runtime.Stack(header[:], false)])[1])
 }
 
 // semaphore limits concurrency within the process. A context can interrupt the wait.

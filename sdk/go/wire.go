@@ -118,7 +118,8 @@ func (w wireError) toError() *Error {
 	return e
 }
 
-// parseFailure interprets a response whose status is not 200. The result is an [*Error] only if Baton sent the response.
+// parseFailure interprets a response whose status is not 200. The result is an [*Error] only if the response tells
+// what happened to the request.
 func parseFailure(path string, status int, body []byte) error {
 	var unary wireError
 	var stream struct{ Error wireError }
@@ -134,6 +135,10 @@ func parseFailure(path string, status int, body []byte) error {
 		return wireError{Reason: reasonUnsupported, Message: "the server does not serve " + path + "; upgrade it"}.toError()
 	case failure.Code >= 1 && failure.Code <= lastGRPCCode:
 		return failure.toError()
+	case status == http.StatusRequestEntityTooLarge:
+		// A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
+		const advice = " (HTTP status 413); send less data, or raise the proxy's limit, such as nginx's client_max_body_size"
+		return wireError{Reason: "INVALID_ARGUMENT", Message: "a proxy refused the request to " + path + " as too large" + advice}.toError()
 	}
 	return fmt.Errorf("HTTP status %d: %.100q", status, body)
 }

@@ -117,6 +117,7 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 	defer end()
+	defer w.c.callers.addCurrent()()
 	stopping, stop := context.WithCancel(stopping)
 	graceOver, endGrace := context.WithCancel(context.Background())
 	w.slots, w.graceOver = make(semaphore, w.concurrency), graceOver
@@ -223,6 +224,7 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 	defer w.handlers.Done()
 	defer w.slots.release()
 	defer c.forget()
+	defer w.c.callers.addCurrent()()
 
 	// This result remains if the handler calls runtime.Goexit.
 	result := errors.New("the handler exited its goroutine")
