@@ -177,13 +177,15 @@ def test_close_lets_a_running_handler_finish_and_use_the_client(client, other, n
     assert (working.result(PATIENCE), other.queue(name).stats()) == (None, EMPTY)
 
 
-def test_handler_can_stop_its_worker_but_not_close_its_client(client, name):
-    def handler(job):
-        with pytest.raises(RuntimeError, match="cannot close"):
-            client.close()
-        worker.stop()
+def test_handler_can_close_its_client_and_work_returns_once_it_is_closed(baton_server, client, other, name):
+    client.lock(name).acquire()
+    client.queue(name).push("x")
+    client.queue(name).work(lambda job: client.close())
+    assert (other.queue(name).stats(), line(baton_server, name)) == (EMPTY, [])
 
-    worker = client.queue(name).worker(handler)
+
+def test_handler_can_stop_its_worker(client, name):
+    worker = client.queue(name).worker(lambda job: worker.stop())
     client.queue(name).push("x")
     worker.wait()
     assert drained(client.queue(name))

@@ -1,3 +1,4 @@
+import contextvars
 import os
 import threading
 
@@ -65,6 +66,24 @@ def test_nesting_is_a_deadlock(client, name):
         with pytest.raises(baton.Deadlock):
             enter(client.lock(name))
         outer.check()
+
+
+def test_open_block_of_a_pooled_thread_does_not_enclose_its_next_request(client, name):
+    lock = client.lock(name, timeout=0.1)
+    contextvars.copy_context().run(lock.__enter__)
+    with pytest.raises(baton.Busy):
+        contextvars.copy_context().run(lock.__enter__)
+
+
+def test_nesting_is_detected_through_a_block_of_another_client(client, other, name):
+    with client.lock(name), other.lock(name + "2"), pytest.raises(baton.Deadlock), client.lock(name):
+        pass
+
+
+@pytest.mark.parametrize("suffix", ["", "2"])
+def test_fenced_write_into_the_wait_queue_is_invalid(client, name, suffix):
+    with client.lock(name, also=[name + "2"]) as held, pytest.raises(baton.Invalid, match="would block the wait queue"):
+        held.put(f"{name}{suffix}/status", "shipped")
 
 
 def test_deadlock_between_clients_is_detected(baton_server, client, other, name):
@@ -205,8 +224,16 @@ def test_close_waits_for_the_leader_and_ends_waiting_candidates(baton_server, cl
     assert [candidate.result(PATIENCE) for candidate in candidates] == [None, None]
 
 
-def test_leader_can_close_its_own_client(client, name):
-    assert client.election(name).run(lambda held: client.close()) is None
+def test_leader_that_closes_its_client_is_not_succeeded_until_its_work_has_ended(client, other, name):
+    rival = other.election(name).campaign()
+
+    def lead(held):
+        client.close()
+        assert held.lost.is_set()
+        assert not rival.acquire(blocking=False)
+
+    assert client.election(name).run(lead) is None
+    assert rival.acquire(blocking=False)
 
 
 def test_observer_follows_proclamations_and_resignation(client, other, name):

@@ -73,6 +73,39 @@ def test_unclosed_client_lets_the_process_exit_quietly(baton_server, name):
     assert run(baton_server.endpoint, name, "print(client.lock(name).acquire())") == "True\n"
 
 
+@pytest.mark.parametrize(
+    "resource", ["client.lock(name)", "client.config(name)", "client.queue(name).worker(print)", "client"]
+)
+def test_block_that_is_finalized_at_exit_does_not_hang(baton_server, name, resource):
+    program = f"""
+        import warnings
+        warnings.simplefilter("ignore", ResourceWarning)
+        def rows():
+            with {resource}:
+                yield client.kv.get(name)
+        unfinished = rows()
+        print(next(unfinished))
+    """
+    assert run(baton_server.endpoint, name, program) == "None\n"
+
+
+def test_block_that_is_collected_on_the_clients_thread_is_released(baton_server, name):
+    program = """
+        import gc
+        def rows():
+            with client.lock(name):
+                yield
+        gc.disable()
+        cycle = [rows()]
+        cycle.append(cycle)
+        next(cycle[0])
+        del cycle
+        client._run.loop.post(gc.collect)
+        print(client.lock(name).acquire())
+    """
+    assert run(baton_server.endpoint, name, program) == "True\n"
+
+
 def test_many_holds_use_one_thread_and_few_sockets_and_close_leaves_none(baton_server, name):
     program = """
         locks = [client.lock(f"{name}-{index}") for index in range(200)]

@@ -4,7 +4,7 @@ import threading
 import time
 
 import pytest
-from support import PATIENCE, await_line, background, eventually, expire_session, line, refusal, reply
+from support import PATIENCE, Mock, await_line, background, eventually, expire_session, line, refusal, reply
 
 import baton
 from baton._core import session
@@ -151,6 +151,23 @@ def test_stale_id_is_replaced(proxy, name):
     proxy.once("/v1/session/acquire", lambda request: refusal("STALE_HOLD_ID"))
     with baton.Client(proxy.endpoint) as client, client.lock(name):
         assert {request.body["id"] for request in proxy.seen("/v1/session/acquire")} == {"1", "2"}
+
+
+def serve_slowly(request):
+    """Grants every lock, at a pace at which 100 requests take the connection pool more than 6 s."""
+    if request.path == "/v1/session/open":
+        return reply({"session": "1", "ttl_ms": 600_000, "safe_ms": 600_000})
+    if request.path == "/v1/session/watch":
+        return refusal("OVERLOADED")
+    time.sleep(0.5 if request.path == "/v1/session/acquire" else 0)
+    return reply({"state": "HELD", "fencing_token": "1"})
+
+
+@pytest.mark.parametrize(("timeout", "outcomes"), [(None, {True}), (0, {True}), (4, {True, False})])
+def test_backlog_of_acquisitions_is_not_an_outage(timeout, outcomes):
+    with Mock(serve_slowly) as mock, baton.Client(mock.endpoint, command_timeout=3) as client:
+        results = [background(client.lock(str(index), timeout=timeout).acquire) for index in range(100)]
+        assert {result.result(PATIENCE) for result in results} == outcomes
 
 
 def test_late_waiting_response_does_not_undo_a_grant(baton_server, proxy, other, name):

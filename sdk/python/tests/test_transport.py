@@ -33,6 +33,14 @@ def test_client_moves_past_a_dead_endpoint_and_stays(silent):
             assert (len(second.requests), len(second.connections), third.requests) == (3, 1, [])
 
 
+def test_short_command_timeout_still_moves_past_a_silent_endpoint():
+    with dead_endpoint(silent=True) as dead, Mock(in_turn(SEVEN)) as second:
+        with baton.Client([dead, second.endpoint], command_timeout=1.4) as client:
+            with pytest.raises(baton.Unavailable):
+                client.counter("c").get()
+            assert client.counter("c").get() == 7
+
+
 def test_unavailable_names_each_endpoint():
     with dead_endpoint() as first, dead_endpoint() as second:
         with baton.Client([first, second], command_timeout=1) as client, pytest.raises(baton.Unavailable) as raised:

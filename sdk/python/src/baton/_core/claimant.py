@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextvars import ContextVar
 from dataclasses import dataclass
 
 from ..errors import Invalid, Lost
@@ -10,6 +12,10 @@ from .engine import EngineRef
 from .session import Entry
 from .timing import Signal
 from .wire import Json
+
+# The context, and not the thread, determines nesting: a web framework enters a block on a pooled thread, and then uses
+# that thread for other requests while the block is still open.
+_latest_block: ContextVar[Ticket | None] = ContextVar("baton_block", default=None)
 
 
 @dataclass(eq=False)
@@ -24,6 +30,27 @@ class Ticket:
     candidate: bool = False
     entry: Entry | None = None
     finished: Signal | None = None
+    # Whether the acquisition has succeeded and has not been given back.
+    is_open: bool = False
+    # The owner's block in which this one began.
+    outer: Ticket | None = None
+
+    @classmethod
+    def for_block(cls, owner: object, *, candidate: bool = False) -> Ticket:
+        """Returns the ticket of a block that begins in the caller's context."""
+        ticket = cls(owner, block=True, candidate=candidate, outer=_latest_block.get())
+        while ticket.outer and not (ticket.outer.is_open and ticket.outer.owner == owner):
+            ticket.outer = ticket.outer.outer
+        _latest_block.set(ticket)
+        return ticket
+
+    def enclosing(self) -> Iterator[Entry]:
+        """Yields the holds of the open blocks around this one, innermost first."""
+        ticket = self.outer
+        while ticket:
+            if ticket.is_open and ticket.entry:
+                yield ticket.entry
+            ticket = ticket.outer
 
 
 class Claimant:
@@ -71,13 +98,11 @@ class Claimant:
             entry = own[1]
             entry.check()
         else:
-            enclosing = reversed(engine.blocks.get(ticket.owner, ())) if ticket.block else ()
-            parent = next((entry for entry in enclosing if not entry.ended and not entry.lost.is_set()), None)
+            parent = next(filter(engine.is_current, ticket.enclosing()), None)
             stop = engine.stopping if ticket.candidate else engine.closed
             entry = await engine.acquire(self.body, timeout, stop, parent)
         ticket.entry = self._tickets[ticket] = entry
-        if ticket.block:
-            engine.blocks.setdefault(ticket.owner, []).append(entry)
+        ticket.is_open = True
         if ticket.candidate:
             ticket.finished = finished = Signal()
             engine.running[finished] = ticket.owner
@@ -97,15 +122,10 @@ class Claimant:
 
     async def give_back(self, ticket: Ticket) -> Lost | None:
         """Ends an acquisition and returns its loss, if any. Idempotent."""
-        entry = self._tickets.pop(ticket, None)
-        if entry is None:
+        if self._tickets.pop(ticket, None) is None:
             return None
         engine = self.engine()
-        blocks = engine.blocks.get(ticket.owner, [])
-        if ticket.block and entry in blocks:
-            del blocks[max(index for index, each in enumerate(blocks) if each is entry)]
-            if not blocks:
-                del engine.blocks[ticket.owner]
+        ticket.is_open = False
         try:
             return await self._release(ticket)
         finally:

@@ -29,15 +29,15 @@ class Engine:
         # close() first stops workers and candidates, and then everything else.
         self.stopping = Signal()
         self.closed = Signal()
+        self.shut_down = Signal()
         # The work that close() waits for: signals that fire at its end, each with its thread or task.
         self.running: dict[Signal, object] = {}
-        # The holds of the open `with` blocks of each thread or task, outermost first.
-        self.blocks: dict[object, list[Entry]] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._session: Session | None = None
         self._opening = Slots(1)
         self._tasks: set[asyncio.Task[None]] = set()
         self._shutdown: asyncio.Task[None] | None = None
+        self._close_deferred = False
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that close() cancels."""
@@ -72,6 +72,10 @@ class Engine:
     async def follow(self, path: str, body: Json, on_message: Callable[[Json], bool], *until: Signal) -> None:
         await self.send(Request(path, body, until=until, on_message=on_message))
 
+    def is_current(self, entry: Entry) -> bool:
+        """Returns whether an entry belongs to the current session, and is neither released nor lost."""
+        return entry.session is self._session and not entry.ended and not entry.lost.is_set()
+
     async def session(self, deadline: float, *until: Signal) -> Session:
         """Returns the current session, and opens one if there is none."""
         self.ensure_open()
@@ -100,7 +104,8 @@ class Engine:
         """Returns a granted entry. On any other outcome, including cancellation, leaves nothing in the wait queue."""
         kind, name = next(iter(body.items()))
         expiry = math.inf if timeout is None else now() + timeout
-        deadline = now() + min(self.config.command_timeout, max(timeout or math.inf, _MIN_JOIN_TIMEOUT))
+        join_timeout = max(timeout or math.inf, _MIN_JOIN_TIMEOUT)
+        deadline, latest = now() + min(self.config.command_timeout, join_timeout), now() + join_timeout
         queued, failures = False, 0
         while not stop.is_set():
             entry, keep = None, False
@@ -110,7 +115,9 @@ class Engine:
                 request = {**body, "no_wait": timeout == 0}
                 if parent and parent.session is session:
                     request["parent"] = str(parent.id)
-                if not await session.join(entry, request, deadline, stop):
+                if not await session.join(entry, request, deadline, latest, stop):
+                    # The cluster has responded, so the call timeout starts again.
+                    deadline = max(deadline, min(now() + self.config.command_timeout, latest))
                     continue
                 # Having reached the cluster, the wait outlasts any outage.
                 queued, deadline = True, expiry
@@ -128,6 +135,8 @@ class Engine:
                 if not (entry and entry.session.error()):
                     raise
             except Unavailable:
+                # The timeout can elapse while the request waits behind other calls of this client.
+                queued = queued or (now() >= latest and self.transport.is_serving())
                 if not queued:
                     raise
                 await wait_any(min(expiry, now() + backoff(failures)), stop)
@@ -139,18 +148,24 @@ class Engine:
                 raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")
 
-    async def close(self, owner: object) -> None:
-        """Shuts down, without waiting for work that runs in the calling thread or task."""
-        for finished, runs_in in self.running.items():
-            if runs_in == owner:
-                finished._set()
+    async def close(self, *callers: object) -> None:
+        """Shuts down. If the shutdown waits for the work of one of the callers, only begins it."""
         if self._shutdown is None:
+            self.stopping._set()
             self._shutdown = asyncio.ensure_future(self._close())
-        await wait_any(math.inf, self._shutdown)
+            self._shutdown.add_done_callback(lambda _: self.shut_down._set())
+        if any(owner in callers for owner in self.running.values()):
+            self._close_deferred = True
+            return
+        await self.shut_down.wait()
         self._shutdown.result()
 
+    async def finish_close(self, *callers: object) -> None:
+        """Waits for a shutdown that `close` could only begin, so that the process does not exit in the middle of it."""
+        if self._close_deferred:
+            await self.close(*callers)
+
     async def _close(self) -> None:
-        self.stopping._set()
         for finished in list(self.running):
             await finished.wait()
         self.closed._set()

@@ -148,7 +148,8 @@ class Session:
 
     async def close(self, timeout: float) -> None:
         try:
-            await self._transport.send(Request("/v1/session/close", {"session": self.id}, deadline=now() + timeout))
+            body = {"session": self.id}
+            await self._transport.send(Request("/v1/session/close", body, deadline=now() + timeout, urgent=True))
         except BatonError as error:
             log.info("session %s was not closed and will expire: %s", self.id, error)
 
@@ -168,10 +169,10 @@ class Session:
         self._claims.pop((queue, job_id, token), None)
         self._vacated._pulse()
 
-    async def join(self, entry: Entry, body: Json, deadline: float, *until: Signal) -> bool:
+    async def join(self, entry: Entry, body: Json, deadline: float, latest: float, *until: Signal) -> bool:
         """Sends Acquire. Returns False if the entry's ID is stale."""
         body = {**body, "session": self.id, "id": str(entry.id)}
-        request = Request("/v1/session/acquire", body, deadline=deadline, until=(self.ended, *until))
+        request = Request("/v1/session/acquire", body, deadline=deadline, latest=latest, until=(self.ended, *until))
         request.on_send = lambda: setattr(entry, "sent", True)
         try:
             entry.merge(await self._transport.send(request), streamed=False)
@@ -226,7 +227,7 @@ class Session:
     async def _send_release(self, entry: Entry, *, report: bool) -> bool:
         try:
             body = {"session": self.id, "id": str(entry.id)}
-            response = await self._transport.send(Request("/v1/session/release", body))
+            response = await self._transport.send(Request("/v1/session/release", body, latest=math.inf))
         except Lost as error:
             if report and not self.error():
                 entry.lose(error)

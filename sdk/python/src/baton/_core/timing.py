@@ -149,14 +149,17 @@ class Slots:
         self._free = count
         self._waiters: deque[Signal] = deque()
 
-    async def acquire(self, deadline: float) -> bool:
+    async def acquire(self, deadline: float | Callable[[], float]) -> bool:
+        """Takes a slot, or returns False at the deadline. A function can postpone the deadline during the wait."""
         if self._free > 0:
             self._free -= 1
             return True
         turn = Signal()
         self._waiters.append(turn)
+        due = deadline if callable(deadline) else lambda: deadline
         try:
-            await wait_any(deadline, turn)
+            while not await wait_any(due(), turn) and now() < due():
+                pass
         except asyncio.CancelledError:
             if turn.is_set():
                 self.release()

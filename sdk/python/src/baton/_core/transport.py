@@ -48,7 +48,21 @@ class Pool:
 
     def __init__(self, size: float) -> None:
         self.slots = Slots(size)
+        # When a member last responded to one of the pool's requests.
+        self.responded = -math.inf
         self._idle: list[tuple[Endpoint, Connection]] = []
+
+    async def reserve(self, deadline: float, latest: float) -> float | None:
+        """Takes a slot and returns the call's new deadline, or None if that passes first.
+
+        Waiting behind requests that are being served is not an outage, so it postpones the deadline, up to `latest`.
+        """
+        queued = now()
+
+        def postponed() -> float:
+            return max(deadline, min(deadline + (self.responded - queued), latest)) if latest > deadline else deadline
+
+        return postponed() if await self.slots.acquire(postponed) else None
 
     def take(self, endpoint: Endpoint) -> Connection | None:
         while self._idle:
@@ -80,6 +94,8 @@ class Request:
     write: bool = False
     # Default: after the command timeout.
     deadline: float | None = None
+    # How far a backlog of other calls may postpone the deadline. Default: not at all.
+    latest: float = -math.inf
     # Signals that end the call with `Interrupted`.
     until: Sequence[Signal] = ()
     # Renewals and logins never queue behind other calls.
@@ -133,6 +149,10 @@ class Transport:
         self._closed._set()
         self._drop_idle()
 
+    def is_serving(self) -> bool:
+        """Returns whether a member has just responded to a short call."""
+        return now() - self._short.responded < ATTEMPT_TIMEOUT
+
     def describe_failures(self) -> str:
         return "; ".join(f"{each}: {self._failures.get(each, 'no response')}" for each in self._config.endpoints)
 
@@ -162,8 +182,9 @@ class Transport:
         rounds, reason = 0, ""
         while now() < deadline:
             token = await self._authorize(request, deadline)
-            if token is None or not await pool.slots.acquire(deadline):
+            if token is None or (postponed := await pool.reserve(deadline, request.latest)) is None:
                 break
+            deadline = postponed
             endpoint, left, began = endpoints[self._index], self._left, now()
             try:
                 response = await self._attempt(request, body, token, pool, endpoint, deadline, left)
@@ -174,8 +195,8 @@ class Transport:
                 continue
             except Expired:
                 request.timeouts += 1
-                # An attempt that the call's deadline cut short says nothing about the endpoint.
-                if now() < deadline or now() - began >= request.attempt_timeout:
+                # An attempt that had only the last moments of its call says nothing about the endpoint.
+                if now() < deadline or now() - began >= min(request.attempt_timeout, self._config.command_timeout / 2):
                     self._leave(endpoint, left, "timed out")
             except OSError as error:
                 self._leave(endpoint, left, _describe(error))
@@ -192,6 +213,7 @@ class Transport:
                     hopeless.add(endpoint)
                     self._leave(endpoint, left, message)
                 elif verdict:
+                    pool.responded = now()
                     raise verdict from None
                 elif reason in ("OVERLOADED", "SUPERSEDED"):
                     self._failures[endpoint] = message
@@ -202,6 +224,7 @@ class Transport:
                         raise (OutcomeUnknown if request.write else BatonError)(message, reason) from None
             else:
                 self._failures.pop(endpoint, None)
+                pool.responded = now()
                 return response
             finally:
                 pool.slots.release()

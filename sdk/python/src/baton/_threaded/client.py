@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core.config import Options
+from ..aio._shards import ShardConfig
 from ..records import Capabilities
 from .jobs import Queue
 from .locks import Election, Lock, ReadWriteLock, Semaphore
 from .recipes import Barrier, Counter, Group, Keys, Latch, RateLimiter, Service, View
 from .runner import Runner
+from .shards import ShardGroup
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -41,10 +43,20 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent."""
-        owner = threading.get_ident()
-        self._run(lambda: self._inner._close(owner))
-        self._run.loop.stop()
+        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent.
+
+        From a handler or the callback of `Election.run`, only begins the closing.
+        """
+        owner, loop = threading.get_ident(), self._run.loop
+
+        async def close() -> bool:
+            shut_down = self._inner._engine().shut_down
+            shut_down._subscribe(loop.stop)
+            await self._inner._close(owner)
+            return shut_down.is_set()
+
+        if self._run.clean_up(close):
+            loop.join()
 
     def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
         """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""
@@ -71,6 +83,10 @@ class Client:
     def queue(self, name: str) -> Queue:
         """Returns a job queue."""
         return Queue(self._run, self._inner.queue(name))
+
+    def shards(self, name: str, **config: Unpack[ShardConfig]) -> ShardGroup:
+        """Returns a shard group. Its workers create it with `config` if it does not exist; see `configure`."""
+        return ShardGroup(self._run, self._inner.shards(name, **config))
 
     def barrier(self, name: str) -> Barrier:
         """Returns a barrier."""

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
 import inspect
+import threading
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core import wire
 from .._core.timing import uncancellable
-from ..aio._worker import BaseJob, WorkerOptions
+from ..aio._worker import BaseJob, WorkerOptions, finish_close
 from ..errors import Invalid, JobFailed
 from ..records import DeadJob, NewJob, Payload, Pushed, QueuePolicy, QueueStats
 from .runner import Runner, Signal, Threads
@@ -64,8 +66,12 @@ class Worker:
         A signalled handler gives up by raising, which returns its job without counting an attempt. If a handler calls
         this method, it only begins the stop.
         """
-        self._run(self._inner.stop)
-        if self._inner._finished.is_set():
+
+        async def stop() -> bool:
+            await self._inner.stop()
+            return self._inner._finished.is_set()
+
+        if self._run.clean_up(stop):
             self._threads.join()
             self._run.loop.pools.discard(self._threads)
 
@@ -148,3 +154,4 @@ class Queue:
         """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
         with self.worker(handler, **options) as worker:
             worker.wait()
+        self._run(functools.partial(finish_close, self._inner._engine, threading.get_ident()))

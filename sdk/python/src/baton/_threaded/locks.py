@@ -14,6 +14,7 @@ from .._core import wire
 from .._core.claimant import Ticket
 from ..aio._election import win
 from ..aio._locks import hold_of
+from ..aio._worker import finish_close
 from ..errors import Busy, Invalid, Lost
 from ..records import Data, Leader
 from .recipes import View
@@ -50,7 +51,7 @@ class Hold:
 
     def release(self) -> None:
         """Releases the hold, and then raises `Lost` if it had been lost. Releasing again has no effect."""
-        self._run(self._inner.release)
+        self._run.clean_up(self._inner.release)
 
     def put(self, key: Data, value: Data) -> None:
         """Writes a key if the hold is still current, and raises `Lost` otherwise."""
@@ -90,7 +91,7 @@ class Lock:
         return repr(self._inner)
 
     def __enter__(self) -> Hold:
-        claimant, ticket = self._claimant, Ticket(threading.get_ident(), block=True)
+        claimant, ticket = self._claimant, Ticket.for_block(threading.get_ident())
         try:
             entry = self._run(lambda: claimant.take(ticket, claimant.timeout))
             return Hold(self._run, aio.Hold(claimant, ticket, entry))
@@ -158,7 +159,7 @@ class Lock:
             picked.append(self._claimant.pick(owner, block=block))
             return await self._claimant.give_back(picked[0])
 
-        return self._run(give_back)
+        return self._run.clean_up(give_back)
 
 
 class Semaphore(Lock):
@@ -210,10 +211,11 @@ class Election:
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
         lock = self.campaign(value)
         while True:
-            ticket = Ticket(threading.get_ident(), block=True, candidate=True)
+            ticket = Ticket.for_block(threading.get_ident(), candidate=True)
             try:
                 hold = self._run(functools.partial(win, lock._claimant, ticket))
                 if hold is None:
+                    self._run(functools.partial(finish_close, self._inner._engine, ticket.owner))
                     return None
                 result = lead(Hold(self._run, hold))
                 if not lock._undo(ticket):

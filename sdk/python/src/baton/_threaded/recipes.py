@@ -40,7 +40,7 @@ class View(Generic[T]):
 
     def close(self) -> None:
         """Stops following, and ends any iteration. Idempotent."""
-        self._run(self._inner.close)
+        self._run.clean_up(self._inner.close)
 
     def __enter__(self) -> View[T]:
         return self
@@ -152,7 +152,7 @@ class Membership:
 
     def close(self) -> None:
         """Leaves the group or service. Idempotent."""
-        self._run(self._inner.close)
+        self._run.clean_up(self._inner.close)
 
 
 class Registration(Membership):

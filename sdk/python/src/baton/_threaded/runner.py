@@ -153,12 +153,16 @@ class _Loop:
         call.task.add_done_callback(finish)
         self._calls.add(call.task)
 
+    def is_current(self) -> bool:
+        return self._thread is threading.current_thread()
+
     def stop(self) -> None:
+        """Lets the threads exit after the calls in progress."""
         with self._mutex:
             self.post(self._stop._set)
             self.stopped = True
-        if self._loop:
-            Signal(self._stop).wait()
+
+    def join(self) -> None:
         if self._thread:
             self._thread.join()
         for pool in list(self.pools):
@@ -193,6 +197,10 @@ class Runner:
     def __call__(self, start: Callable[[], Awaitable[T]]) -> T:
         """Returns the result of `start()`. An interrupt cancels the coroutine and waits for its cleanup."""
         call, loop = _Call(start), self.loop
+        if sys.is_finalizing():
+            raise Closed("the interpreter is shutting down, so the client's thread has stopped")
+        if loop.is_current():
+            raise RuntimeError("a finalizer or a log handler cannot make a blocking call on the client's own thread")
 
         def cancel() -> None:
             if call.task:
@@ -212,6 +220,19 @@ class Runner:
                 Signal(call.finished).wait()
             raise
         return call.result()
+
+    def clean_up(self, start: Callable[[], Awaitable[T]]) -> T | None:
+        """Like a call, but returns None where waiting would hang, because finalizers release and close too.
+
+        The garbage collector can run a finalizer on the loop's own thread, or at exit after that thread has stopped.
+        """
+        if sys.is_finalizing():
+            return None
+        loop = self.loop
+        if loop.is_current():
+            loop.post(lambda: loop.begin(_Call(start)))
+            return None
+        return self(start)
 
     def start(self, resource: Awaitable[object], undo: Callable[[], Awaitable[object]]) -> None:
         """Starts a view, worker or registration, and stops it again if the caller is interrupted."""

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
 import inspect
 import sys
+import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
@@ -13,6 +15,7 @@ from .. import aio
 from .._core import wire
 from .._core.timing import uncancellable
 from ..aio._shards import ShardConfig, encode_config
+from ..aio._worker import finish_close
 from ..errors import Invalid
 from ..records import Data
 from ..sharding import ShardGroupInfo, ShardOwner, ShardOwners
@@ -96,8 +99,12 @@ class ShardWorker:
 
     def stop(self) -> None:
         """Leaves the group and hands off every shard. If a handler calls this method, it only begins the stop."""
-        self._run(self._inner.stop)
-        if self._inner._finished.is_set():
+
+        async def stop() -> bool:
+            await self._inner.stop()
+            return self._inner._finished.is_set()
+
+        if self._run.clean_up(stop):
             self._threads.join()
             self._run.loop.pools.discard(self._threads)
 
@@ -147,6 +154,7 @@ class ShardGroup:
         """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
         with self.worker(handler, worker_id=worker_id, address=address, weight=weight) as worker:
             worker.wait()
+        self._run(functools.partial(finish_close, self._inner._engine, threading.get_ident()))
 
     def configure(self, **config: Unpack[ShardConfig]) -> bool:
         """Creates the group or changes the given settings. Returns whether anything changed."""

@@ -17,6 +17,7 @@ from ._locks import Lock, ReadWriteLock, Semaphore
 from ._primitives import Barrier, Counter, Latch, RateLimiter
 from ._queue import Queue
 from ._services import Group, Service
+from ._shards import ShardConfig, ShardGroup
 from ._view import View
 from ._worker import calling_worker
 
@@ -45,13 +46,14 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent."""
+        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent.
+
+        From a handler or the callback of `Election.run`, only begins the closing.
+        """
         await self._close(asyncio.current_task())
 
     async def _close(self, owner: object) -> None:
-        if calling_worker() in self._engine().running.values():
-            raise RuntimeError("a job handler cannot close its client, which waits for handlers: call Worker.stop()")
-        await self._engine().close(owner)
+        await self._engine().close(owner, calling_worker())
 
     def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
         """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""
@@ -79,6 +81,10 @@ class Client:
     def queue(self, name: str) -> Queue:
         """Returns a job queue."""
         return Queue(self._engine, name)
+
+    def shards(self, name: str, **config: Unpack[ShardConfig]) -> ShardGroup:
+        """Returns a shard group. Its workers create it with `config` if it does not exist; see `configure`."""
+        return ShardGroup(self._engine, name, config)
 
     def barrier(self, name: str) -> Barrier:
         """Returns a barrier."""

@@ -14,7 +14,7 @@ from .._core.engine import EngineRef
 from .._core.session import Entry
 from .._core.timing import Signal
 from .._core.transport import Request, request_id
-from ..errors import Busy, Lost
+from ..errors import Busy, Invalid, Lost
 from ..records import Data
 
 
@@ -61,7 +61,7 @@ class Hold:
         delete: Iterable[Data] = (),
     ) -> None:
         """Writes and deletes keys in one transaction if the hold is still current, and raises `Lost` otherwise."""
-        operations = [wire.put_op(key, value) for key, value in (put or {}).items()]
+        operations = [wire.put_op(self._outside_wait_queue(key), value) for key, value in (put or {}).items()]
         operations += [
             {"request_delete_range": {"key": wire.encode("key", key)}} for key in wire.many("delete", delete)
         ]
@@ -80,6 +80,18 @@ class Hold:
         self.check()
         body = {self._claimant.kind: self._claimant.name, "fencing_token": str(self.token), "value": value}
         await self._claimant.engine().write("/v1/proclaim", body)
+
+    def _outside_wait_queue(self, key: Data) -> Data:
+        """Rejects a key under the lock's name, which would count as a holder that never releases."""
+        claimant = self._claimant
+        if claimant.kind in ("lock", "election"):
+            for name in (claimant.name, *claimant.body.get("also", ())):
+                if wire.to_bytes("key", key).startswith(f"{name}/".encode()):
+                    resource = f"{claimant.kind} {name!r}"
+                    raise Invalid(
+                        f"invalid key {key!r}: it would block the wait queue of {resource}; use another prefix"
+                    )
+        return key
 
 
 class Block:
@@ -113,7 +125,7 @@ class Block:
             ours = ours and self._task.uncancel() <= self._earlier_requests
         elif ours:
             # Without a count of the requests, assume that a lost enclosing block has cancelled the task as well.
-            ours = not any(entry.lost.is_set() for entry in claimant.engine().blocks.get(self._task, [])[:-1])
+            ours = not any(entry.lost.is_set() for entry in self._hold._ticket.enclosing())
         error = await claimant.give_back(self._hold._ticket)
         if error and (raised is None or (ours and isinstance(raised, asyncio.CancelledError))):
             raise error from None
@@ -133,7 +145,7 @@ class Lock:
         return f"<{'locked' if self.locked() else 'unlocked'} {self._claimant} object at {id(self):#x}>"
 
     async def __aenter__(self) -> Hold:
-        ticket = Ticket(asyncio.current_task(), block=True)
+        ticket = Ticket.for_block(asyncio.current_task())
         hold = Hold(self._claimant, ticket, await self._claimant.take(ticket, self._claimant.timeout))
         self._blocks[ticket] = Block(hold)
         return hold

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, TypedDict
 
@@ -12,6 +13,7 @@ from ..errors import Invalid
 from ..sharding import ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo
 from ._shard_worker import Shard, ShardWorker
 from ._view import View
+from ._worker import finish_close
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -85,6 +87,7 @@ class ShardGroup:
         """Runs a worker until the client is closed. Cancellation stops the worker gracefully."""
         async with self.worker(handler, worker_id=worker_id, address=address, weight=weight) as worker:
             await worker.wait()
+        await finish_close(self._engine, asyncio.current_task())
 
     async def _prepare(self) -> None:
         if self._initial:

@@ -23,13 +23,18 @@ _POLL_WAIT = 25
 _MAX_CLAIMS = 60
 _DEFAULT_ATTEMPTS = 25
 
-_handling: contextvars.ContextVar[tuple[Worker, Tenure] | None] = contextvars.ContextVar("baton_job", default=None)
+_handling: contextvars.ContextVar[tuple[object, Tenure] | None] = contextvars.ContextVar("baton_job", default=None)
 
 
-def calling_worker() -> Worker | None:
+def calling_worker() -> object:
     """Returns the worker whose handler is the caller. Waiting for that worker would deadlock."""
     handling = _handling.get()
     return handling[0] if handling and not handling[1].ended else None
+
+
+async def finish_close(engine: EngineRef, owner: object) -> None:
+    """Waits for a shutdown that a handler or a leader has begun, unless it waits for the calling thread or task."""
+    await engine().finish_close(owner, calling_worker())
 
 
 class WorkerOptions(TypedDict, total=False):
