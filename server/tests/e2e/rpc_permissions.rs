@@ -601,7 +601,11 @@ fn rows() -> Vec<Row> {
             v1::ReleaseShardsRequest {
                 group: "g".to_owned(),
                 session,
-                ..v1::ReleaseShardsRequest::default()
+                shards: vec![v1::OwnedShard {
+                    shard: "0".to_owned(),
+                    fencing_token: 1,
+                    ..v1::OwnedShard::default()
+                }],
             }
         }),
         row("/baton.v1.Baton/SyncShards", Root, |session| {
