@@ -114,8 +114,8 @@ export class Slots {
     this.#free = count;
   }
 
-  /** Takes a slot, or returns false if none becomes free within `ms`. */
-  async take(signals: Signals, ms: number): Promise<boolean> {
+  /** Takes a slot, or returns false if none becomes free in time. `remaining` may extend the time during the wait. */
+  async take(signals: Signals, remaining: () => number): Promise<boolean> {
     if (this.#free > 0) {
       this.#free--;
       return true;
@@ -124,7 +124,8 @@ export class Slots {
     this.#waiters.add(waiter);
     let isTaken = false;
     try {
-      isTaken = (await race(waiter.promise, signals, ms)) !== TIMED_OUT;
+      do isTaken = (await race(waiter.promise, signals, remaining())) !== TIMED_OUT;
+      while (!isTaken && remaining() > 0);
       return isTaken;
     } finally {
       // The slot may have been handed over just after the wait ended.

@@ -18,7 +18,7 @@ export interface Resource {
   kind: "lock" | "election" | "semaphore" | "service" | "group";
   name: string;
   /** Other fields of `AcquireRequest`. */
-  fields: { instance?: object | undefined; [field: string]: unknown };
+  fields: { instance?: object | undefined; also?: readonly string[] | undefined; [field: string]: unknown };
 }
 
 export interface Request {
@@ -101,12 +101,12 @@ export class Grant implements TrackedHold {
     if (loss) throw loss;
   }
 
-  /** Releases the hold, and returns its loss if it was lost at any time. Never rejects. */
-  release(timeout: number): Promise<Lost | undefined> {
+  /** Releases the hold, and returns its loss if it was lost at any time. Never rejects. See `CallOptions` for `latest`. */
+  release(timeout: number, latest = -Infinity): Promise<Lost | undefined> {
     if (this.#released) return this.#released.then(() => undefined);
     this.session.isAlive();
     this.#letExit?.();
-    return (this.#released = this.session.releaseHold(this.id, timeout).then((reported) => (this.#lost ??= reported)));
+    return (this.#released = this.session.releaseHold(this.id, timeout, latest).then((reported) => (this.#lost ??= reported)));
   }
 }
 
@@ -168,14 +168,15 @@ async function joinInOrder(core: Core, resource: Resource, request: Request, dea
       }
       if (!core.transport.isFailing()) joinBy = now() + budget();
     }
-    return await join(core, resource, request, joinBy);
+    const latest = request.timeout === 0 ? Infinity : Math.max(deadline, joinBy);
+    return await join(core, resource, request, joinBy, latest);
   } finally {
     turn.resolve();
   }
 }
 
 /** Joins the wait queue, or acquires the resource if it is free. */
-async function join(core: Core, resource: Resource, request: Request, deadline: number): Promise<Grant> {
+async function join(core: Core, resource: Resource, request: Request, deadline: number, latest: number): Promise<Grant> {
   for (;;) {
     throwIfAborted(request.signals);
     const session = await core.sessions.current(request.signals, deadline - now());
@@ -188,18 +189,25 @@ async function join(core: Core, resource: Resource, request: Request, deadline: 
       parent: request.enclosing?.find((outer) => outer.session === session && !outer.loss())?.id,
       ...resource.fields,
     };
+    const attempts = { count: 0 };
     try {
-      const options = { timeout: deadline - now(), signals: [...request.signals, session.ended] };
+      const onSend = (): number => attempts.count++;
+      const options = { timeout: deadline - now(), latest, signals: [...request.signals, session.ended], onSend };
       grant.update(await core.transport.call<HoldStatus>(ACQUIRE_PATH, body, options), false);
       return grant;
     } catch (error) {
       if (hasReason(error, "BUSY") || hasReason(error, "STALE_HOLD_ID")) {
         session.removeHold(grant.id);
         if (error instanceof Busy) throw error;
+        // The cluster has responded, so the call timeout starts again.
+        deadline = Math.max(deadline, Math.min(now() + core.settings.commandTimeout, latest));
         continue;
       }
       session.endIfExpired(error);
-      await grant.release(error instanceof Unavailable ? 0 : EXCHANGE_TIMEOUT_MIN);
+      if (attempts.count === 0) session.removeHold(grant.id);
+      else await grant.release(error instanceof Unavailable ? 0 : EXCHANGE_TIMEOUT_MIN);
+      // The timeout can elapse while the request waits behind other calls of this client.
+      if (error instanceof Unavailable && now() >= latest && core.transport.isServing()) throw busy(resource, request);
       if (error instanceof Deadlock && request.timeout === 0) throw busy(resource, request);
       if (!(error instanceof Lost) || session.isAlive()) throw error;
     }

@@ -72,7 +72,7 @@ export class Hold implements AsyncDisposable {
 
   /** Releases the hold, and then rejects with `Lost` if it was lost at any time. Further calls do nothing. */
   async release(): Promise<void> {
-    const loss = await this.#grant.release(this.#core.settings.commandTimeout);
+    const loss = await this.#grant.release(this.#core.settings.commandTimeout, Infinity);
     if (loss) throw loss;
   }
 
@@ -87,8 +87,13 @@ export class Hold implements AsyncDisposable {
     }
     validate.options(write, { put: validate.nonEmpty, value: validate.content });
     const fields = putFields(write.put, write.value);
-    if (this.#grant.resource.kind !== "semaphore" && write.put.startsWith(`${this.name}/`)) {
-      const resource = describe(this.#grant.resource);
+    const {
+      kind,
+      fields: { also = [] },
+    } = this.#grant.resource;
+    const name = [this.name, ...also].find((each) => write.put.startsWith(`${each}/`));
+    if (kind !== "semaphore" && name !== undefined) {
+      const resource = describe({ kind, name });
       throw new Invalid(
         `invalid key ${validate.show(write.put)}: it would block the wait queue of ${resource}; use another prefix`,
       );

@@ -115,7 +115,7 @@ export class Session {
    * Ends a hold, and returns its loss if the server reports one. Never rejects: a release that is not delivered within `timeout` is
    * retried in the background, because the hold would otherwise last as long as the session.
    */
-  async releaseHold(id: bigint, timeout: number): Promise<Lost | undefined> {
+  async releaseHold(id: bigint, timeout: number, latest: number): Promise<Lost | undefined> {
     this.removeHold(id);
     if (!this.isAlive()) {
       // The server may still have the session, and other work may delay its closing.
@@ -123,7 +123,7 @@ export class Session {
       return undefined;
     }
     try {
-      const { lost } = await this.#sendRelease(id, { timeout, signals: [this.ended] });
+      const { lost } = await this.#sendRelease(id, { timeout, latest, signals: [this.ended] });
       return lost && toLost(lost);
     } catch (error) {
       this.endIfExpired(error);

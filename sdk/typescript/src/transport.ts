@@ -23,6 +23,8 @@ export const KEEPALIVE_INTERVAL = 10_000;
 export interface CallOptions {
   /** Time for all attempts. Default: the client's `commandTimeout`, plus `wait`. */
   timeout?: number;
+  /** How far a backlog of other calls may postpone the deadline, on the clock of `now`. Default: not at all. */
+  latest?: number;
   signals?: Signals;
   /** Makes the call a write, which the cluster deduplicates by this ID. */
   requestId?: string;
@@ -56,7 +58,7 @@ class Call {
     readonly body: string,
     readonly options: CallOptions,
     readonly signals: Signals,
-    readonly deadline: number,
+    public deadline: number,
   ) {}
 
   remaining(): number {
@@ -74,6 +76,7 @@ interface Attempt {
   route: Route;
   token: string | undefined;
   exchange: Exchange;
+  began: number;
 }
 
 const LOGIN_PATH = "/v3/auth/authenticate";
@@ -87,6 +90,8 @@ export class Transport {
   /** Undefined until the next login. Empty if none is needed. */
   #token: string | undefined;
   #login: Promise<void> | undefined;
+  /** When a member last responded to a pooled call. */
+  #responded = -Infinity;
 
   constructor(settings: Settings) {
     this.#settings = settings;
@@ -126,6 +131,11 @@ export class Transport {
     return this.#route.endpoint.lastFailure !== undefined;
   }
 
+  /** Whether a member has just responded to a pooled call. */
+  isServing(): boolean {
+    return now() - this.#responded < ATTEMPT_TIMEOUT;
+  }
+
   /** Describes why no endpoint has served a call. */
   unavailable(path: string, reason?: string): Unavailable {
     return new Unavailable(`no endpoint served ${path}: ${this.#failures()}`, { reason });
@@ -146,13 +156,14 @@ export class Transport {
     const isPooled = !wait && renewalTimeout === undefined && !isUrgent;
     for (;;) {
       await this.#prepare(call);
-      if (isPooled && !(await this.#slots.take(call.signals, call.remaining()))) throw this.#giveUp(call);
+      if (isPooled && !(await this.#takeSlot(call))) throw this.#giveUp(call);
       let attempt: Attempt | undefined;
       let failure: unknown;
       try {
         attempt = this.#send(call, Boolean(wait), {});
         const response = await attempt.exchange.message();
         attempt.route.endpoint.lastFailure = undefined;
+        if (isPooled) this.#responded = now();
         return response;
       } catch (error) {
         if (!attempt) throw error;
@@ -161,8 +172,26 @@ export class Transport {
         attempt?.exchange.close();
         if (isPooled) this.#slots.release();
       }
-      await this.#recover(call, attempt, failure);
+      try {
+        await this.#recover(call, attempt, failure);
+      } catch (error) {
+        // A final refusal, such as `Busy`, is a response too.
+        if (isPooled && failure instanceof Refusal) this.#responded = now();
+        throw error;
+      }
     }
+  }
+
+  /** Waits for a slot in the pool. Waiting behind calls that are being served is not an outage, so it postpones the deadline. */
+  async #takeSlot(call: Call): Promise<boolean> {
+    const [queued, { deadline }, { latest = -Infinity }] = [now(), call, call.options];
+    const postpone = (): number => {
+      if (latest > deadline) call.deadline = Math.max(deadline, Math.min(deadline + this.#responded - queued, latest));
+      return call.remaining();
+    };
+    const isTaken = await this.#slots.take(call.signals, postpone);
+    postpone();
+    return isTaken;
   }
 
   async *#stream(path: string, body: object, options: StreamOptions): AsyncGenerator<object, never> {
@@ -235,7 +264,7 @@ export class Transport {
       deadline: call.deadline,
       signals: isLong ? [...call.signals, route.left.signal] : call.signals,
     });
-    return { route, token, exchange };
+    return { route, token, exchange, began: now() };
   }
 
   /** Handles a failed attempt: throws if the error is final, and otherwise fails over and backs off as needed. */
@@ -253,10 +282,13 @@ export class Transport {
     await sleep(Math.min(backoff, call.remaining()), call.signals);
   }
 
-  #onFailure(call: Call, { route }: Attempt, failure: Failure): void {
+  #onFailure(call: Call, { route, began }: Attempt, failure: Failure): void {
     const { endpoint } = route;
     call.mayHaveEffect ||= failure.mayBeSent;
     if (failure.kind === "stale") return endpoint.reset();
+    // An attempt that had only the last moments of its call says nothing about the endpoint.
+    const wasBrief = now() - began < Math.min(ATTEMPT_TIMEOUT, this.#settings.commandTimeout / 2);
+    if (failure.kind === "timeout" && wasBrief && call.remaining() <= 0) return;
     if (failure.kind === "timeout") call.timeouts.set(endpoint, (call.timeouts.get(endpoint) ?? 0) + 1);
     // Keep the more informative failure if this attempt was merely cut short.
     if (route.left.signal.aborted || call.remaining() <= 0) endpoint.lastFailure ??= failure.message;

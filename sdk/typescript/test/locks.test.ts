@@ -261,6 +261,12 @@ test("a fenced write into the lock's own wait queue is Invalid", async (t) => {
   await assert.rejects(lock.put(`${lock.name}/data`, ""), Invalid);
 });
 
+test("a fenced write into the wait queue of a lock in also is Invalid", async (t) => {
+  const also = unique();
+  await using lock = await (await connect(t)).locks.acquire(unique(), { also: [also] });
+  await assert.rejects(lock.put(`${also}/status`, "x"), { name: "Invalid", message: /would block the wait queue/ });
+});
+
 test("a semaphore grants permits up to its limit, and more once it is raised", async (t) => {
   const semaphore = (await connect(t)).semaphore(unique(), { limit: 3 });
   await using held = await semaphore.acquire({ permits: 2 });

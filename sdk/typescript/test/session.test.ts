@@ -113,6 +113,39 @@ test("a stale hold ID is retried with a new one", async (t) => {
   );
 });
 
+for (const [timeout, outcomes] of [
+  [undefined, ["held"]],
+  [0, ["held"]],
+  [4000, ["held", "Busy"]],
+] as const) {
+  test(`a backlog of acquisitions with timeout ${timeout} is not an outage`, async (t) => {
+    // At this pace, 200 requests take the connection pool more than 6 s.
+    const fake = await mock(t, (call) => {
+      if (call.path === ACQUIRE) setTimeout(() => call.reply(200, { state: "HELD", fencing_token: "1" }), 500);
+      else if (call.path === WATCH) call.refuse("OVERLOADED");
+      else call.reply(200, { session: "1", ttl_ms: 600_000, safe_ms: 600_000 });
+    });
+    const { locks } = await connect(t, { endpoints: fake.endpoint, commandTimeout: 3000 });
+    const results = Array.from({ length: 200 }, () =>
+      locks.acquire(unique(), { timeout }).then(
+        () => "held",
+        (error: unknown) => (error as Error).name,
+      ),
+    );
+    assert.deepEqual(new Set(await Promise.all(results)), new Set(outcomes));
+  });
+}
+
+test("an acquisition that was never sent is not released", async (t) => {
+  const proxy = await mock(t, (call) => call.path === ACQUIRE || call.forward());
+  const [{ locks }, controller] = [await connect(t, { endpoints: proxy.endpoint, commandTimeout: 60_000 }), new AbortController()];
+  const results = Promise.allSettled(Array.from({ length: 200 }, () => locks.acquire(unique(), { signal: controller.signal })));
+  await until(() => proxy.calls.some((call) => call.path === ACQUIRE));
+  controller.abort();
+  await results;
+  assert.ok(proxy.calls.filter((call) => call.path === RELEASE).length < 200);
+});
+
 test("an acquisition that arrives after its cancellation has no effect", async (t) => {
   const [controller, name] = [new AbortController(), unique()];
   const proxy = await interceptOnce(t, ACQUIRE, () => controller.abort());
