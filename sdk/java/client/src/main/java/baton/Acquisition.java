@@ -85,11 +85,17 @@ final class Acquisition {
         }
         List<Hold> enclosing = ENCLOSING.get();
         enclosing.removeIf(Hold::hasEnded);
-        for (int i = enclosing.size() - 1; i >= 0; i--) {
-            if (enclosing.get(i).session == session) {
-                return enclosing.get(i).id();
+        long innermost = 0;
+        for (Hold hold : enclosing) {
+            if (hold.session != session) {
+                continue;
+            }
+            innermost = hold.id();
+            // A release out of order breaks the chain of parents, and would hide this deadlock from the server.
+            if (hold.excludes(request)) {
+                break;
             }
         }
-        return 0;
+        return innermost;
     }
 }

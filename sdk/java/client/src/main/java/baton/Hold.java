@@ -41,6 +41,13 @@ public final class Hold extends Grant implements AutoCloseable {
                 .orElseThrow();
     }
 
+    /** Returns whether {@code other} requests this hold's lock, and at least one of the two is exclusive. */
+    boolean excludes(Json other) {
+        return request.has("lock")
+                && request.text("lock").equals(other.text("lock"))
+                && !(request.flag("read") && other.flag("read"));
+    }
+
     /** Returns a request that names the resource and the fencing token. */
     Json identify() {
         return Json.of(kindOf(request), request.text(kindOf(request))).with("fencing_token", token());

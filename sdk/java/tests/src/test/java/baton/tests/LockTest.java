@@ -91,6 +91,15 @@ class LockTest {
     }
 
     @Test
+    void nestingTheSameLockIsADeadlockAfterAReleaseOutOfOrder(Client client) throws Exception {
+        client.lock("outer").acquire();
+        Hold middle = client.lock("middle").acquire();
+        client.lock("inner").acquire();
+        middle.close();
+        assertThrows(DeadlockException.class, client.lock("outer")::acquire);
+    }
+
+    @Test
     void anExceptionReleasesAndPropagates(Client client) {
         assertThrows(IOException.class, () -> client.lock("thrown").run(hold -> {
             throw new IOException();
