@@ -37,7 +37,6 @@ pub enum RpcError {
     VisibilityTimeoutTooShort,
     HistoryTooLong,
     MissingHoldTarget,
-    TokenWithoutSession,
     NoElection,
     InvalidName,
     ReservedName(Arc<str>),
@@ -251,10 +250,6 @@ impl RpcError {
             Self::MissingHoldTarget => (
                 InvalidArgument,
                 "baton: say what to hold: name a `lock`, `semaphore`, `election`, `queue`, `service`, `group` or `once`",
-            ),
-            Self::TokenWithoutSession => (
-                InvalidArgument,
-                "baton: `fencing_token` is set without `session`: to resume a hold, pass both from its last response",
             ),
             Self::NoElection => (
                 InvalidArgument,

@@ -54,7 +54,6 @@ impl RpcError {
             | Self::InvalidSessionRequest(_)
             | Self::InvalidShardRequest(_)
             | Self::InvalidTask(_)
-            | Self::TokenWithoutSession
             | Self::DowngradeFormat
             | Self::DowngradeTarget
             | Self::GuardLocksOut

@@ -11,7 +11,6 @@ use baton_proto::v1::{
 };
 use baton_test_cluster::client::Client;
 use bytes::Bytes;
-use tonic::Code;
 
 use crate::hold::{
     Call, candidate, group_member, in_session, job, lock, push, request_for, resuming, semaphore,
@@ -373,10 +372,8 @@ async fn a_member_without_quorum_reports_a_failed_renewal() {
 }
 
 #[tokio::test]
-async fn a_token_without_a_session_is_rejected() {
+async fn a_token_without_a_session_is_a_new_request() {
     let fixture = Fixture::of(1).await;
-    let mut baton = BatonClient::new(fixture.client().channel());
-    let error = baton.hold(resuming(lock("job"), 0, 5)).await.unwrap_err();
-    assert_eq!(error.code(), Code::InvalidArgument);
-    assert!(error.message().contains("without `session`"), "{error}");
+    let mut call = Call::of(fixture.client(), resuming(lock("job"), 0, 500)).await;
+    assert_ne!(call.held().await.fencing_token, 500);
 }

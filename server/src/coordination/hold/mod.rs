@@ -137,9 +137,6 @@ impl Hold {
         let task = run_once::Task::open(&coordinator, &caller, &request).await?;
         let target = Target::parse(&mut request)?;
         let is_joined = request.session != 0;
-        if request.fencing_token != 0 && !is_joined {
-            return Err(RpcError::TokenWithoutSession);
-        }
         if is_joined {
             // This member must have applied the session's existing keys.
             coordinator.core().read_barrier().await?;
@@ -169,7 +166,8 @@ impl Hold {
                 .map(|millis| Duration::from_millis(millis.into())),
             began,
             time_limit_at: OnceLock::new(),
-            resumed: request.fencing_token,
+            // A client that starts over with a new session may still send its old token.
+            resumed: if is_joined { request.fencing_token } else { 0 },
             fencing_token: AtomicI64::new(request.fencing_token),
             is_draining: AtomicBool::new(false),
             held_keys: OnceLock::new(),
