@@ -5,6 +5,7 @@ mod fixture;
 mod limits;
 mod numbered_writers;
 mod permissions;
+mod shards;
 
 use baton_proto::log::HoldRecord;
 use baton_proto::v1 as pb;

@@ -6,7 +6,7 @@ use baton_client::prefix_end;
 use baton_recipes_core::name::{escape, is_reserved};
 use baton_recipes_core::wait_queue::keys::{CANDIDATES, RELEASE_REQUESTS, SEMAPHORES, SESSIONS};
 use baton_recipes_core::{
-    RESERVED, counter, cron, double_barrier, job_queue, latch, rate_limiter, run_once,
+    RESERVED, counter, cron, double_barrier, job_queue, latch, rate_limiter, run_once, shards,
 };
 use bytes::Bytes;
 use clap::ValueEnum;
@@ -23,6 +23,8 @@ pub enum Kind {
     Election,
     /// Semaphores
     Semaphore,
+    /// Shard groups
+    Shards,
     /// Job queues
     Queue,
     /// Barriers
@@ -59,10 +61,10 @@ impl Kind {
     }
 
     fn allows_slash(self) -> bool {
-        use Kind::{Counter, DoubleBarrier, Latch, Once, Queue, Semaphore};
+        use Kind::{Counter, DoubleBarrier, Latch, Once, Queue, Semaphore, Shards};
         !matches!(
             self,
-            Semaphore | Queue | DoubleBarrier | Latch | Counter | Once
+            Semaphore | Shards | Queue | DoubleBarrier | Latch | Counter | Once
         )
     }
 }
@@ -132,6 +134,7 @@ impl Scope {
             Kind::Lock => held(""),
             Kind::Election => [held(""), directory(CANDIDATES, &escape(name))].concat(),
             Kind::Semaphore => held(SEMAPHORES),
+            Kind::Shards => directory(shards::PREFIX, name),
             Kind::Queue => directory(job_queue::PREFIX, name),
             Kind::Barrier => single(""),
             Kind::DoubleBarrier => directory(double_barrier::PREFIX, name),
