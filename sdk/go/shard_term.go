@@ -1,0 +1,237 @@
+package baton
+
+import (
+	"context"
+	"sync"
+)
+
+// shardReleaseBatch is the maximum number of shards that one call releases.
+const shardReleaseBatch = 1000
+
+type shardKey struct {
+	shard string
+	token int64
+}
+
+// shardTerm is one membership of a worker, with the ownerships that it is granted.
+type shardTerm struct {
+	w          *shardRunner
+	s          *session
+	membership *Hold
+	handlers   sync.WaitGroup
+	// syncing ends with the session, or once the worker has left and released everything.
+	syncing     context.Context
+	stopSyncing context.CancelFunc
+	// extended wakes enforceDeadline.
+	extended chan struct{}
+	// releasing makes concurrent releases share a call.
+	releasing sync.Mutex
+
+	// The session's mutex guards these fields.
+	// listed includes finished ownerships, which must not start again while the server lists them.
+	listed   map[shardKey]*Shard
+	deadline instant
+	leaving  bool
+	// left is set once a sync has shown that the worker is no member, after which it is granted nothing.
+	left bool
+	// unfinished counts the ownerships that are not released yet.
+	unfinished int
+	unreleased []object
+}
+
+type shardSyncResponse struct {
+	Shards    []listedShard
+	Version   uint64 `json:",string"`
+	Unchanged bool
+	IsMember  bool  `json:"is_member"`
+	Safe      int64 `json:"safe_ms"`
+}
+
+// serveTerm returns once the worker has left or the session has ended, and all handlers have returned.
+func (w *shardRunner) serveTerm(membership *Hold) {
+	s := membership.s
+	t := &shardTerm{w: w, s: s, membership: membership, extended: make(chan struct{}, 1)}
+	// A lost session must not be closed under the handlers.
+	s.lock()
+	s.users++
+	s.unlock()
+
+	t.syncing, t.stopSyncing = context.WithCancel(s.ctx)
+	var helpers taskGroup
+	helpers.start(t.enforceDeadline)
+	helpers.start(t.leave)
+	if err := t.sync(); err != nil {
+		w.stop(err)
+	}
+	t.stopSyncing()
+	s.lock()
+	for _, shard := range t.listed {
+		shard.expireLocked()
+		shard.hold.loseLocked(lostError(LossRenewalFailed, "the ownership cannot be extended"))
+	}
+	s.unlock()
+	helpers.close()
+	t.handlers.Wait()
+
+	s.lock()
+	defer s.unlock()
+	s.leaveLocked()
+}
+
+// leave waits for the end of the membership, and then hands off every shard.
+func (t *shardTerm) leave() {
+	select {
+	case <-t.syncing.Done():
+	case <-t.w.ctx.Done():
+	case <-t.membership.ctx.Done():
+	}
+	if loss := t.membership.Check(); detailsOf(loss).Code == LossReplaced {
+		t.w.stop(loss)
+	}
+	// Leaving first keeps the released shards from being granted to this worker again.
+	_ = t.membership.release(withdrawTimeout)
+	t.s.lock()
+	defer t.s.unlock()
+	t.leaving = true
+	for _, shard := range t.listed {
+		shard.handOff()
+	}
+	t.stopIfDoneLocked()
+}
+
+func (t *shardTerm) stopIfDoneLocked() {
+	if t.leaving && t.left && t.unfinished == 0 {
+		t.stopSyncing()
+	}
+}
+
+// enforceDeadline signals the losses on time, even while a sync is blocked.
+func (t *shardTerm) enforceDeadline() {
+	for ctx := t.syncing; ctx.Err() == nil; {
+		t.s.lock()
+		deadline := t.deadline
+		expired := deadline.remaining() <= 0
+		if expired {
+			for _, shard := range t.listed {
+				shard.expireLocked()
+			}
+		}
+		t.s.unlock()
+		if !expired {
+			sleepUntil(ctx, deadline)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-t.extended:
+		}
+	}
+}
+
+// sync returns nil once the worker has left and owns nothing, or the session has ended.
+func (t *shardTerm) sync() error {
+	wait := t.s.ttl / 3
+	body := object{"group": t.w.g.name, "session": t.s.id, "worker": t.w.worker.ID, "wait_ms": millis(wait)}
+	req := request{path: "/v1/shards/sync", body: body, lane: laneLong, wait: wait, attemptTimeout: renewalTimeout(t.s.ttl), persistent: true}
+	for failures := 0; ; {
+		var response shardSyncResponse
+		sent, err := t.s.call(t.syncing, req, &response)
+		switch {
+		case t.syncing.Err() != nil:
+			return nil
+		case err == nil:
+			body["version"], failures = response.Version, 0
+			t.apply(response, sent.add(fromMillis(response.Safe)))
+		case isShardErrorFinal(err):
+			return err
+		default:
+			sleep(t.s.ctx, backoff(failures))
+			failures++
+		}
+	}
+}
+
+// apply starts, ends and extends ownerships.
+func (t *shardTerm) apply(response shardSyncResponse, deadline instant) {
+	t.s.lock()
+	defer t.s.unlock()
+	if !response.Unchanged {
+		listed := make(map[shardKey]*Shard, len(response.Shards))
+		for _, each := range response.Shards {
+			key := shardKey{each.Shard, each.Token}
+			shard, known := t.listed[key]
+			if !known {
+				shard = newShard(context.WithoutCancel(t.w.ctx), t.s, each, deadline)
+			}
+			if each.ReleaseRequested || t.leaving {
+				shard.handOff()
+			}
+			if !known {
+				t.startLocked(shard)
+			}
+			listed[key] = shard
+			delete(t.listed, key)
+		}
+		for _, gone := range t.listed {
+			gone.hold.loseLocked(lostError(LossRevoked, "the server has revoked the ownership"))
+		}
+		t.listed = listed
+	}
+	for _, shard := range t.listed {
+		// An ownership whose deadline has passed is never revived.
+		shard.expireLocked()
+		shard.deadline = max(shard.deadline, deadline)
+	}
+	t.deadline = max(t.deadline, deadline)
+	notify(t.extended)
+	t.left = !response.IsMember
+	t.stopIfDoneLocked()
+}
+
+func (t *shardTerm) startLocked(shard *Shard) {
+	t.unfinished++
+	previous := t.w.enqueue(shard)
+	t.handlers.Add(1)
+	go func() {
+		defer t.handlers.Done()
+		defer t.finish(shard)
+		defer t.release(shard)
+		if previous != nil {
+			<-previous.done
+		}
+		t.w.handle(shard)
+	}()
+}
+
+func (t *shardTerm) finish(shard *Shard) {
+	t.w.dequeue(shard)
+	t.s.lock()
+	defer t.s.unlock()
+	t.unfinished--
+	t.stopIfDoneLocked()
+}
+
+// release ends an ownership, and retries for as long as the session lives.
+func (t *shardTerm) release(shard *Shard) {
+	_ = shard.hold.finish(lostError(LossReleased, "the shard has been released"))
+	t.s.lock()
+	t.unreleased = append(t.unreleased, object{"shard": shard.ID(), "fencing_token": shard.Token()})
+	t.s.unlock()
+
+	t.releasing.Lock()
+	defer t.releasing.Unlock()
+	t.s.lock()
+	size := min(len(t.unreleased), shardReleaseBatch)
+	batch := t.unreleased[:size]
+	t.unreleased = t.unreleased[size:]
+	t.s.unlock()
+	req := request{path: "/v1/shards/release", body: object{"group": t.w.g.name, "session": t.s.id, "shards": batch}}
+	for failures := 0; size > 0 && t.s.alive(); failures++ {
+		err := t.s.deliver(req, nil)
+		if err == nil || !t.s.alive() {
+			return
+		}
+		t.w.log.Warn("baton: cannot release shards; retrying", "error", err)
+		sleep(t.s.ctx, backoff(failures))
+	}
+}
