@@ -8,6 +8,7 @@ import { Barrier, Counter, Latch, RateLimiter, type LatchOptions, type RateLimit
 import { Queue, type QueueOptions } from "./queue.js";
 import { Semaphore, type SemaphoreOptions } from "./semaphore.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
+import { ShardGroup, type ShardConfig } from "./shard-group.js";
 
 /** The features of one member and its cluster. */
 export interface Capabilities {
@@ -46,6 +47,11 @@ export class Client implements AsyncDisposable {
   queue<T = unknown>(name: string, options?: QueueOptions): Queue<T>;
   queue<T>(name: string, options: QueueOptions = {}): Queue<T> {
     return new Queue(this.#core, name, options);
+  }
+
+  /** Returns a shard group. Its workers create it with `config` if it does not exist; see `ShardGroup.configure`. */
+  shards(name: string, config: ShardConfig = {}): ShardGroup {
+    return new ShardGroup(this.#core, name, config);
   }
 
   counter(name: string): Counter {

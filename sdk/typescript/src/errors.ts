@@ -33,7 +33,8 @@ export type LostCode =
   | "TIME_LIMIT"
   | "PERMISSION_DENIED"
   | "JOB_REMOVED"
-  | "CLAIM_ENDED";
+  | "CLAIM_ENDED"
+  | "REVOKED";
 
 /** A hold or a job's claim has ended. Stop any work that relies on it. */
 export class Lost extends BatonError {
@@ -44,6 +45,11 @@ export class Lost extends BatonError {
     super(message, options);
     this.code = code;
   }
+}
+
+/** A shard must move. The worker still owns it, so fenced writes work until the handler has settled. */
+export class Handoff extends BatonError {
+  override readonly name = "Handoff";
 }
 
 /** Waiting would deadlock. The message describes the cycle. */

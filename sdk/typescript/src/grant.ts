@@ -15,7 +15,7 @@ const EXCHANGE_TIMEOUT_MIN = 2 * ATTEMPT_TIMEOUT;
 const ACQUIRE_PATH = "/v1/session/acquire";
 
 export interface Resource {
-  kind: "lock" | "election" | "semaphore" | "service" | "group";
+  kind: "lock" | "election" | "semaphore" | "service" | "group" | "shard_group";
   name: string;
   /** Other fields of `AcquireRequest`. */
   fields: { instance?: object | undefined; also?: readonly string[] | undefined; [field: string]: unknown };

@@ -21,6 +21,7 @@ export {
   Conflict,
   Deadlock,
   Denied,
+  Handoff,
   Invalid,
   Lost,
   NotFound,
@@ -40,4 +41,8 @@ export type { Barrier, Counter, Latch, LatchOptions, RateLimiter, RateLimiterOpt
 export type { NewJob, Pushed, PushOptions, Queue, QueueOptions, QueuePolicy, QueuePolicyChanges, QueueStats } from "./queue.js";
 export type { PermitOptions, Semaphore, SemaphoreOptions } from "./semaphore.js";
 export type { ClientOptions, Logger } from "./settings.js";
+export type { Shard } from "./shard.js";
+export { shardOf } from "./shard-group.js";
+export type { ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo } from "./shard-group.js";
+export type { ShardHandler, ShardWorkerOptions } from "./shard-worker.js";
 export type { Handler, Worker, WorkerOptions } from "./worker.js";

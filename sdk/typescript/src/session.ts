@@ -1,5 +1,7 @@
 // The client's session: renewal, the deadline, and the news of its holds and claims.
 
+import { AsyncResource } from "node:async_hooks";
+
 import { after, foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
@@ -8,7 +10,7 @@ import { ATTEMPT_TIMEOUT, KEEPALIVE_INTERVAL, type CallOptions, type Transport }
 import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
 
 /** Timers stop while the system is suspended, so the deadline is checked at least this often. */
-const DEADLINE_CHECK_INTERVAL = 1000;
+export const DEADLINE_CHECK_INTERVAL = 1000;
 /** Pause after an error that the transport does not retry. */
 export const RETRY_PAUSE = 500;
 const OPEN_PATH = "/v1/session/open";
@@ -263,6 +265,8 @@ export class Sessions {
   readonly #transport: Transport;
   readonly #settings: Settings;
   readonly #closed = new AbortController();
+  /** A session outlives the call that opens it. In that call's context, every loss listener would count as part of its callback. */
+  readonly #context = new AsyncResource("BatonSession");
   /** The current session, and those that have ended but are not closed yet. */
   readonly #unclosed = new Set<Session>();
   #current: Session | undefined;
@@ -279,7 +283,7 @@ export class Sessions {
     for (;;) {
       this.#closed.signal.throwIfAborted();
       if (this.#current?.isAlive()) return this.#current;
-      this.#opening ??= this.#open().finally(() => (this.#opening = undefined));
+      this.#opening ??= this.#context.runInAsyncScope(() => this.#open()).finally(() => (this.#opening = undefined));
       const opened = race(this.#opening, [...signals, this.#closed.signal], timeout - waited.elapsed());
       try {
         if ((await foreground(opened)) === TIMED_OUT) throw this.#transport.unavailable(OPEN_PATH);

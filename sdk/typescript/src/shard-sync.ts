@@ -1,0 +1,147 @@
+// The ownerships of one shard worker in one session, and the calls that extend and end them.
+
+import { after, isAborted, sleep, type Cleanup } from "./async.js";
+import { Stopwatch } from "./clock.js";
+import type { Core } from "./core.js";
+import { Conflict, isPermanent, Lost, messageOf, NotFound, QuotaExceeded } from "./errors.js";
+import { DEADLINE_CHECK_INTERVAL, RETRY_PAUSE, type Session } from "./session.js";
+import { Ownership, remaining, type Extension, type ListedShard } from "./shard.js";
+import { ATTEMPT_TIMEOUT } from "./transport.js";
+import { show } from "./validate.js";
+
+const RELEASE_BATCH = 1000;
+
+interface SyncResponse {
+  shards?: ListedShard[];
+  version?: string;
+  unchanged?: boolean;
+  is_member?: boolean;
+  safe_ms?: number;
+}
+
+/** Whether an error ends a worker. */
+export function isFinal(error: unknown): boolean {
+  if (error instanceof Lost) return error.code === "REPLACED";
+  return isPermanent(error) || [NotFound, Conflict, QuotaExceeded].some((Class) => error instanceof Class);
+}
+
+/** Follows the shards that the server grants to a worker. Calls `own` once for each ownership, and releases it afterwards. */
+export class ShardSync {
+  /** Includes finished ownerships, which must not start again while the server lists them. */
+  #listed = new Map<string, Ownership>();
+  /** One promise for each ownership that is not released yet. */
+  readonly #unfinished = new Set<Promise<void>>();
+  readonly #unreleased: object[] = [];
+  readonly #done = new AbortController();
+  #lastRelease = Promise.resolve();
+  #cancelTimer: Cleanup | undefined;
+  #isLeaving = false;
+  /** Whether a sync has shown that the worker is no member, after which it is granted nothing. */
+  #hasLeft = false;
+
+  constructor(
+    private readonly core: Core,
+    private readonly session: Session,
+    private readonly scope: { group: string; worker: string },
+    private readonly own: (ownership: Ownership) => Promise<void>,
+  ) {}
+
+  /** Hands off every shard, including those that are granted later. */
+  leave(): void {
+    this.#isLeaving = true;
+    for (const ownership of this.#listed.values()) ownership.handOff();
+    this.#stopIfDone();
+  }
+
+  /** Resolves once the worker has left or the session has ended, and all handlers have returned. Never rejects. */
+  async run(onFailure: (error: unknown) => void): Promise<void> {
+    await this.#sync().catch(onFailure);
+    this.#cancelTimer?.();
+    for (const { grant } of this.#listed.values()) grant.lose(new Lost("RENEWAL_FAILED", "the ownership cannot be extended"));
+    await Promise.all(this.#unfinished);
+  }
+
+  #stopIfDone(): void {
+    if (this.#isLeaving && this.#hasLeft && this.#unfinished.size === 0) this.#done.abort();
+  }
+
+  async #sync(): Promise<void> {
+    const { session } = this;
+    const { ttl } = this.core.settings;
+    const [signals, wait] = [[session.ended, this.#done.signal], Math.ceil(ttl / 3)];
+    let [sent, version] = [new Stopwatch(), "0"];
+    const onSend = (): void => void (sent = new Stopwatch());
+    const options = { timeout: Infinity, signals, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), onSend };
+    while (session.isAlive() && !isAborted(signals)) {
+      try {
+        const body = { ...this.scope, session: session.id, version, wait_ms: wait };
+        const response = await this.core.transport.call<SyncResponse>("/v1/shards/sync", body, options);
+        version = response.version ?? "0";
+        if (session.isAlive()) this.#apply(response, { sent, safeMs: response.safe_ms ?? 0 });
+      } catch (error) {
+        if (isAborted(signals)) return;
+        if (isFinal(error)) throw error;
+        await this.#pauseAfter("sync", error);
+      }
+    }
+  }
+
+  #apply(response: SyncResponse, extension: Extension): void {
+    if (!response.unchanged) {
+      const gone = this.#listed;
+      this.#listed = new Map();
+      for (const listed of response.shards ?? []) {
+        const key = `${listed.shard}/${listed.fencing_token}`;
+        const ownership = gone.get(key) ?? this.#start(new Ownership(this.session, this.scope.group, listed, extension));
+        if (this.#isLeaving || listed.release_requested) ownership.handOff();
+        this.#listed.set(key, ownership);
+        gone.delete(key);
+      }
+      for (const { grant, shard } of gone.values()) grant.lose(new Lost("REVOKED", `the server has revoked shard ${show(shard)}`));
+    }
+    for (const ownership of this.#listed.values()) ownership.extend(extension);
+    this.#watchDeadline(extension);
+    this.#hasLeft = !response.is_member;
+    this.#stopIfDone();
+  }
+
+  #watchDeadline(extension: Extension): void {
+    this.#cancelTimer?.();
+    const left = remaining(extension);
+    if (left > 0) this.#cancelTimer = after(Math.min(left, DEADLINE_CHECK_INTERVAL), () => this.#watchDeadline(extension));
+    else for (const ownership of this.#listed.values()) ownership.loss();
+  }
+
+  #start(ownership: Ownership): Ownership {
+    const finished = this.own(ownership).then(async () => {
+      ownership.end();
+      this.#unreleased.push({ shard: ownership.shard, fencing_token: ownership.grant.token });
+      await (this.#lastRelease = this.#lastRelease.then(() => this.#releaseBatch()));
+      this.#unfinished.delete(finished);
+      this.#stopIfDone();
+    });
+    this.#unfinished.add(finished);
+    return ownership;
+  }
+
+  /** Retries for as long as the session lives. */
+  async #releaseBatch(): Promise<void> {
+    const { session } = this;
+    const body = { group: this.scope.group, session: session.id, shards: this.#unreleased.splice(0, RELEASE_BATCH) };
+    while (body.shards.length > 0 && session.isAlive()) {
+      try {
+        await this.core.transport.call("/v1/shards/release", body, { signals: [session.ended] });
+        return;
+      } catch (error) {
+        await this.#pauseAfter("release", error);
+      }
+    }
+  }
+
+  async #pauseAfter(action: string, error: unknown): Promise<void> {
+    this.session.endIfExpired(error);
+    if (!this.session.isAlive()) return;
+    this.core.settings.warn(`cannot ${action} the shards of group ${show(this.scope.group)}, retrying: ${messageOf(error)}`);
+    await sleep(Math.min(RETRY_PAUSE, this.core.settings.ttl / 10), [this.session.ended]);
+  }
+}

@@ -1,0 +1,159 @@
+// A shard worker: its memberships, and a handler call for each ownership.
+
+import { randomUUID } from "node:crypto";
+
+import { isAborted, onAbort, race, sleep } from "./async.js";
+import { now } from "./clock.js";
+import type { Core } from "./core.js";
+import { Conflict, Handoff, Lost, messageOf } from "./errors.js";
+import { acquire, type Grant } from "./grant.js";
+import { detached } from "./hold.js";
+import { RETRY_PAUSE } from "./session.js";
+import { Shard, type Ownership } from "./shard.js";
+import { isFinal, ShardSync } from "./shard-sync.js";
+import * as validate from "./validate.js";
+
+/** Bounds of the backoff before the release of a shard whose handler has ended without being asked to. */
+const RESTART_DELAY_MIN = 500;
+const RESTART_DELAY_MAX = 30_000;
+
+/** Works on a shard until its signal aborts. The shard is released once the handler has settled. */
+export type ShardHandler = (shard: Shard) => unknown;
+
+export interface ShardWorkerOptions {
+  /** ID within the group. A stable ID gets its shards back within the group's `rejoinDelay`. Default: a temporary, random ID. */
+  workerId?: string | undefined;
+  /** Address at which routers reach the worker. */
+  address?: string | undefined;
+  /** Share of the shards, relative to the other workers. Default: 1. */
+  weight?: number | undefined;
+  /** Stops the worker gracefully. */
+  signal?: AbortSignal | undefined;
+}
+
+/** The group and the ID of each client's running workers. */
+const running = new WeakMap<Core, Set<string>>();
+
+/** @internal */
+export class ShardWorker {
+  readonly #core: Core;
+  readonly #group: string;
+  readonly #handler: ShardHandler;
+  readonly #registration: { id: string; address: string | undefined; weight: number | undefined };
+  readonly #signal: AbortSignal | undefined;
+  readonly #stopping = new AbortController();
+  /** The handler call of each shard's latest ownership, which its successor waits for. */
+  readonly #latest = new Map<string, Promise<void>>();
+  readonly #restartDelays = new Map<string, number>();
+  #failure: { error: unknown } | undefined;
+
+  constructor(core: Core, group: string, handler: ShardHandler, options: ShardWorkerOptions) {
+    validate.callable(handler, "handler");
+    validate.options(options, {
+      workerId: validate.nonEmpty,
+      address: validate.text,
+      weight: validate.integer(1),
+      signal: validate.signal,
+    });
+    this.#core = core;
+    this.#group = group;
+    this.#handler = handler;
+    this.#registration = { id: options.workerId ?? `~${randomUUID()}`, address: options.address, weight: options.weight };
+    this.#signal = options.signal;
+  }
+
+  /** Runs until the worker has stopped. Calls `prepare` before each attempt to join. */
+  async run(prepare: () => Promise<unknown>): Promise<void> {
+    const core = this.#core;
+    core.closing.throwIfAborted();
+    const [workers, identity] = [running.get(core) ?? new Set<string>(), `${this.#group}/${this.#registration.id}`];
+    // Two such workers would share the session, and therefore every ownership.
+    if (workers.has(identity)) throw new Conflict(`the client already runs the shard worker ${validate.show(identity)}`);
+    running.set(core, workers.add(identity));
+    const unsubscribe = onAbort([this.#signal, core.closing], () => this.#stopping.abort());
+    await core.track(this, () => detached(() => this.#serve(prepare)));
+    unsubscribe();
+    workers.delete(identity);
+    if (this.#failure) throw this.#failure.error;
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.#stopping.abort();
+  }
+
+  #warn(message: string): void {
+    this.#core.settings.warn(`shard group ${validate.show(this.#group)}: ${message}`);
+  }
+
+  async #serve(prepare: () => Promise<unknown>): Promise<void> {
+    const terms = new Set<Promise<unknown>>();
+    const scope = { group: this.#group, worker: this.#registration.id };
+    for (let membership; (membership = await this.#join(prepare));) {
+      const { session } = membership;
+      const sync = new ShardSync(this.#core, session, scope, (ownership) => this.#own(ownership));
+      const term: Promise<unknown> = sync.run((error) => this.#fail(error)).then(() => terms.delete(term));
+      terms.add(term);
+      await sleep(Infinity, [this.#stopping.signal, membership.lost.signal]);
+      if (membership.loss()?.code === "REPLACED") this.#fail(membership.loss());
+      // Leaving first keeps the released shards from being granted to this worker again.
+      await membership.release(RETRY_PAUSE);
+      sync.leave();
+      // Handlers that outlive their session must not delay the next term.
+      await race(term, [session.ended]).catch(() => undefined);
+    }
+    await Promise.all(terms);
+  }
+
+  /** Joins the group through any outage. Returns nothing once the worker is stopping. */
+  async #join(prepare: () => Promise<unknown>): Promise<Grant | undefined> {
+    const signals = [this.#stopping.signal];
+    const resource = { kind: "shard_group", name: this.#group, fields: { worker: this.#registration } } as const;
+    while (!isAborted(signals)) {
+      try {
+        await race(prepare(), signals);
+        return await acquire(this.#core, resource, { timeout: Infinity, signals });
+      } catch (error) {
+        if (isAborted(signals)) break;
+        if (isFinal(error)) this.#fail(error);
+        else this.#warn(`cannot join, retrying: ${messageOf(error)}`);
+        await sleep(RETRY_PAUSE, signals);
+      }
+    }
+    return undefined;
+  }
+
+  #own(ownership: Ownership): Promise<void> {
+    const { shard } = ownership;
+    const handled = Promise.resolve(this.#latest.get(shard)).then(async () => {
+      const { signal } = ownership.stopping;
+      if (ownership.loss() || isAborted([signal, this.#stopping.signal])) await sleep(Infinity, [signal]);
+      else await this.#handle(ownership);
+      if (this.#latest.get(shard) === handled) this.#latest.delete(shard);
+    });
+    this.#latest.set(shard, handled);
+    return handled;
+  }
+
+  /** Runs the handler, and backs off if it ends without being asked to. */
+  async #handle(ownership: Ownership): Promise<void> {
+    const [shard, began] = [new Shard(this.#core, ownership), now()];
+    let outcome = "returned without being asked to";
+    let isExpected = true;
+    try {
+      await this.#handler(shard);
+    } catch (error) {
+      outcome = `failed: ${messageOf(error)}`;
+      // Node.js wraps a signal's reason in an AbortError.
+      isExpected = [error, error instanceof Error && error.cause].some((each) => each instanceof Handoff || each instanceof Lost);
+    }
+    const loss = ownership.loss();
+    if (loss) this.#warn(`shard ${validate.show(shard.id)} is lost: ${loss.message}`);
+    if (!shard.signal.aborted || !isExpected) this.#warn(`the handler of shard ${validate.show(shard.id)} ${outcome}`);
+    if (shard.signal.aborted || now() - began >= RESTART_DELAY_MAX) this.#restartDelays.delete(shard.id);
+    if (shard.signal.aborted) return;
+    const delay = Math.min(Math.max(2 * (this.#restartDelays.get(shard.id) ?? 0), RESTART_DELAY_MIN), RESTART_DELAY_MAX);
+    this.#restartDelays.set(shard.id, delay);
+    await sleep(delay, [shard.signal]);
+  }
+}

@@ -1,0 +1,121 @@
+// One ownership of a shard, and the view of it that a handler gets.
+
+import { onAbort } from "./async.js";
+import type { Stopwatch } from "./clock.js";
+import type { Core } from "./core.js";
+import { Handoff, Lost } from "./errors.js";
+import { Grant } from "./grant.js";
+import { Hold, type Write } from "./hold.js";
+import type { Value } from "./kv.js";
+import type { Session } from "./session.js";
+import { show } from "./validate.js";
+import { int64 } from "./wire.js";
+
+/** @internal The message `OwnedShard`. */
+export interface ListedShard {
+  shard: string;
+  fencing_token: string;
+  key: string;
+  release_requested?: boolean;
+}
+
+/** @internal The deadline is `safeMs` after `sent` was started. */
+export interface Extension {
+  sent: Stopwatch;
+  safeMs: number;
+}
+
+/** @internal */
+export function remaining({ sent, safeMs }: Extension): number {
+  return safeMs - sent.elapsed();
+}
+
+/** @internal */
+export class Ownership {
+  readonly shard: string;
+  /** Never sent. It carries the token and the loss, and keeps a lost session from being closed under the handler. */
+  readonly grant: Grant;
+  /** Aborts with a handoff or a loss. */
+  readonly stopping = new AbortController();
+  #extension: Extension;
+
+  constructor(session: Session, group: string, listed: ListedShard, extension: Extension) {
+    this.shard = listed.shard;
+    this.#extension = extension;
+    this.grant = new Grant(session, { kind: "lock", name: `baton.recipes/shards/${group}/owners/${listed.shard}`, fields: {} });
+    this.grant.token = int64(listed.fencing_token);
+    this.grant.key = listed.key;
+    onAbort([this.grant.lost.signal], (loss) => this.stopping.abort(loss));
+  }
+
+  /** Reads the clock, and returns the reason why the ownership is unsafe, if it is. */
+  loss(): Lost | undefined {
+    if (!this.grant.loss() && remaining(this.#extension) <= 0) {
+      this.grant.lose(new Lost("RENEWAL_FAILED", `shard ${show(this.shard)} was not extended before its deadline`));
+    }
+    return this.grant.loss();
+  }
+
+  /** Moves the deadline, unless it has passed. */
+  extend(extension: Extension): void {
+    if (!this.loss()) this.#extension = extension;
+  }
+
+  handOff(): void {
+    if (!this.stopping.signal.aborted) this.stopping.abort(new Handoff(`shard ${show(this.shard)} is being handed off`));
+  }
+
+  /** Records that the handler has returned. */
+  end(): void {
+    this.grant.lose(new Lost("RELEASED", `shard ${show(this.shard)} was released`));
+    this.grant.session.removeHold(this.grant.id);
+  }
+}
+
+/** An owned shard. */
+export class Shard {
+  /** Name of the shard. Counted shards are named "0", "1" and so on. */
+  readonly id: string;
+  /** Fencing token: greater than that of every earlier owner. */
+  readonly token: bigint;
+  /** Aborts with `Handoff` or `Lost` when the handler should return. */
+  readonly signal: AbortSignal;
+  /** Aborts with `Lost` when the ownership ends. Use it for the work that must finish during a handoff. */
+  readonly lost: AbortSignal;
+  readonly #ownership: Ownership;
+  readonly #hold: Hold;
+
+  /** @internal */
+  constructor(core: Core, ownership: Ownership) {
+    this.#ownership = ownership;
+    this.#hold = new Hold(core, ownership.grant);
+    this.id = ownership.shard;
+    this.token = ownership.grant.token;
+    this.signal = ownership.stopping.signal;
+    this.lost = ownership.grant.lost.signal;
+  }
+
+  /** Throws `Lost` if the ownership is unsafe, or `Handoff` if the shard must move. Reads the clock and does no IO. */
+  check(): void {
+    const loss = this.#ownership.loss();
+    if (loss) throw loss;
+    this.signal.throwIfAborted();
+  }
+
+  /** Sets a key, like `write`. */
+  put(key: string, value: Value): Promise<bigint> {
+    return this.write([{ put: key, value }]);
+  }
+
+  /** Deletes a key, like `write`. */
+  delete(key: string): Promise<bigint> {
+    return this.write([{ delete: key }]);
+  }
+
+  /** Applies writes in one fenced transaction, also during a handoff, and returns its revision. Rejects with `Lost` after a loss. */
+  async write(writes: readonly Write[]): Promise<bigint> {
+    const loss = this.#ownership.loss();
+    if (loss) throw loss;
+    return this.#hold.write(writes);
+  }
+}
