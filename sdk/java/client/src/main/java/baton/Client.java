@@ -64,6 +64,16 @@ public final class Client implements AutoCloseable {
         return new JobQueue(context, name);
     }
 
+    /** Returns a shard group that exists already. */
+    public ShardGroup shards(String name) {
+        return new ShardGroup(context, name, null);
+    }
+
+    /** Returns a shard group, which its workers create with {@code config} if it does not exist. */
+    public ShardGroup shards(String name, ShardConfig config) {
+        return new ShardGroup(context, name, config.fields);
+    }
+
     /** Returns a barrier. */
     public Barrier barrier(String name) {
         return new Barrier(context.transport, name);

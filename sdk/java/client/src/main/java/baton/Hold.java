@@ -35,7 +35,7 @@ public final class Hold extends Grant implements AutoCloseable {
     }
 
     private static String kindOf(Json request) {
-        return Stream.of("lock", "semaphore", "election", "service", "group")
+        return Stream.of("lock", "semaphore", "election", "service", "group", "shard_group")
                 .filter(request::has)
                 .findFirst()
                 .orElseThrow();

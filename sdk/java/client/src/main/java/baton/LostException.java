@@ -23,7 +23,9 @@ public final class LostException extends BatonException {
         /** The job was cancelled, or another client has ended its claim. */
         JOB_REMOVED,
         /** The claim on the job has ended, for example because the worker is stopping. */
-        CLAIM_ENDED
+        CLAIM_ENDED,
+        /** The shard was not released within the drain timeout, or a client deleted the ownership. */
+        REVOKED
     }
 
     private final Code code;

@@ -17,7 +17,7 @@ import java.util.concurrent.TimeUnit;
  */
 final class Session {
     /** The timer stops during a system suspend, so it reads the clock at least this often. */
-    private static final long CLOCK_CHECK_INTERVAL = Clock.millis(500);
+    static final long CLOCK_CHECK_INTERVAL = Clock.millis(500);
 
     final long id;
     final Claims claims = new Claims();
@@ -151,7 +151,7 @@ final class Session {
         return List.copyOf(members);
     }
 
-    private boolean awaitEnd(long until) {
+    boolean awaitEnd(long until) {
         return Threads.uninterruptibly(() -> ended.await(Clock.until(until), TimeUnit.NANOSECONDS));
     }
 

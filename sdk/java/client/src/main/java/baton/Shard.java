@@ -1,0 +1,133 @@
+package baton;
+
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+
+/** An owned shard. A loss interrupts its handler. A handoff does not, so that the handler can finish its work. */
+public final class Shard {
+    /** Never sent. It carries the token and the loss, and keeps a lost session from being closed under the handler. */
+    final Hold hold;
+
+    private final String id;
+    // The hold's monitor guards these fields.
+    private long deadline;
+    private boolean handoff;
+
+    /** Works on a shard until {@link Shard#check} throws. The shard is released once the handler has returned. */
+    public interface Handler {
+        /** Runs in a thread of its own for each ownership. */
+        void handle(Shard shard) throws Exception;
+    }
+
+    Shard(Context context, Session session, String group, Json listed, long deadline) {
+        id = listed.text("shard");
+        this.deadline = deadline;
+        hold = new Hold(context, session, Json.of("lock", "baton.recipes/shards/" + group + "/owners/" + id));
+        hold.register();
+        hold.merge(
+                Json.of("state", "HELD")
+                        .with("fencing_token", listed.number("fencing_token"))
+                        .with("key", listed.text("key")),
+                false);
+    }
+
+    /** Returns the name of the shard. Counted shards are named "0", "1" and so on. */
+    public String id() {
+        return id;
+    }
+
+    /** Returns the fencing token, which is greater than that of every earlier owner. */
+    public long token() {
+        return hold.token();
+    }
+
+    /**
+     * Verifies that the handler should continue. Reads the clock and makes no call.
+     *
+     * @throws LostException if the ownership is unsafe
+     * @throws HandoffException if the shard must move
+     */
+    public void check() {
+        expire(Clock.nowWithSuspend());
+        hold.check();
+        if (isStopping()) {
+            hold.check();
+            throw new HandoffException(this + " is being handed off");
+        }
+    }
+
+    /** Waits for a handoff or a loss, and returns false if the timeout passes first. */
+    public boolean awaitStop(Duration timeout) throws InterruptedException {
+        return awaitStop(Clock.after(timeout));
+    }
+
+    boolean awaitStop(long until) throws InterruptedException {
+        synchronized (hold.monitor) {
+            while (!isStopping() && Clock.until(until) > 0) {
+                TimeUnit.NANOSECONDS.timedWait(hold.monitor, Clock.until(until));
+            }
+            return isStopping();
+        }
+    }
+
+    /** Returns a future that completes with the cause of a loss, like {@link Grant#whenLost}. */
+    public CompletableFuture<LostException> whenLost() {
+        return hold.whenLost();
+    }
+
+    /** Writes a key, as {@link #write} does. */
+    public long put(String key, String value) {
+        return write(new Writes().put(key, value));
+    }
+
+    /** Deletes a key, as {@link #write} does. */
+    public long delete(String key) {
+        return write(new Writes().delete(key));
+    }
+
+    /** Applies fenced writes like {@link Hold#write}, also during a handoff. */
+    public long write(Writes writes) {
+        expire(Clock.nowWithSuspend());
+        return hold.write(writes);
+    }
+
+    boolean isStopping() {
+        synchronized (hold.monitor) {
+            return handoff || hold.knownLoss() != null;
+        }
+    }
+
+    void handOff() {
+        synchronized (hold.monitor) {
+            handoff = true;
+            hold.monitor.notifyAll();
+        }
+    }
+
+    /** Loses the ownership if its deadline is not after {@code now}. */
+    void expire(long now) {
+        synchronized (hold.monitor) {
+            if (now < deadline) {
+                return;
+            }
+        }
+        hold.lose(new LostException(LostException.Code.RENEWAL_FAILED, "the ownership was not extended in time"));
+    }
+
+    /** Moves the deadline, unless it has passed. */
+    void extend(long newDeadline) {
+        synchronized (hold.monitor) {
+            if (Clock.now() < deadline) {
+                deadline = Math.max(deadline, newDeadline);
+                return;
+            }
+        }
+        expire(Clock.now());
+    }
+
+    @Override
+    public String toString() {
+        return "shard \"" + id + "\"";
+    }
+}

@@ -1,0 +1,274 @@
+package baton;
+
+import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicReference;
+
+/**
+ * A member of a shard group that runs a handler, in a thread of its own, for each shard it owns. It survives outages
+ * and session losses. A handler that ends without being asked to is logged, and its shard is granted again after a
+ * backoff.
+ */
+public final class ShardWorker implements AutoCloseable {
+    private static final long RESTART_DELAY_MIN = Clock.millis(500);
+    private static final long RESTART_DELAY_MAX = Clock.millis(30_000);
+    private static final LostException STOPPING =
+            new LostException(LostException.Code.RELEASED, "the worker is stopping");
+    /** The client, group and ID of each running worker. */
+    private static final Set<List<Object>> RUNNING = ConcurrentHashMap.newKeySet();
+
+    private final ShardGroup group;
+    private final Context context;
+    private final String id;
+    private final Json registration;
+    private final Shard.Handler handler;
+    private final Task task;
+    /** The thread of each shard's latest ownership, which its successor waits for. */
+    private final Map<String, Thread> latest = new ConcurrentHashMap<>();
+
+    private final Map<String, Long> restartDelays = new ConcurrentHashMap<>();
+    private final AtomicReference<Throwable> failure = new AtomicReference<>();
+    private volatile Hold membership;
+
+    /** The settings of a worker. Not thread-safe. */
+    public static final class Builder {
+        private final ShardGroup group;
+        private final Json registration = new Json();
+
+        Builder(ShardGroup group) {
+            this.group = group;
+        }
+
+        /** Sets a stable ID, which gets its shards back within the group's rejoin delay. Default: a temporary ID. */
+        public Builder id(String id) {
+            registration.with("id", Objects.requireNonNull(id, "id"));
+            return this;
+        }
+
+        /** Sets the address at which routers reach the worker. */
+        public Builder address(String address) {
+            registration.with("address", Objects.requireNonNull(address, "address"));
+            return this;
+        }
+
+        /** Sets the worker's share of the shards, relative to the others. Default: 1. */
+        public Builder weight(int weight) {
+            registration.with("weight", Arguments.positive("weight", weight));
+            return this;
+        }
+
+        /** Starts the worker in the background. */
+        public ShardWorker start(Shard.Handler handler) {
+            return new ShardWorker(this, Objects.requireNonNull(handler, "handler"));
+        }
+    }
+
+    private ShardWorker(Builder settings, Shard.Handler handler) {
+        group = settings.group;
+        context = group.context;
+        id = settings.registration.has("id") ? settings.registration.text("id") : "~" + UUID.randomUUID();
+        registration = settings.registration.copy().with("id", id);
+        this.handler = handler;
+        task = new Task(context, "shard-worker");
+        // Two such workers would share the session, and therefore every ownership.
+        if (!RUNNING.add(identity())) {
+            throw new ConflictException("the client already runs worker \"" + id + "\" in " + group);
+        }
+        try {
+            task.start(this::serve, new Context.Stoppable(this::stop, task::join));
+        } catch (ClosedException e) {
+            RUNNING.remove(identity());
+            throw e;
+        }
+    }
+
+    private List<Object> identity() {
+        return List.of(context, group.name, id);
+    }
+
+    /** Returns whether an error ends the worker. */
+    static boolean isFinal(BatonException error) {
+        return error.isPermanent()
+                || error instanceof NotFoundException
+                || error instanceof ConflictException
+                || error instanceof QuotaExceededException
+                || error instanceof LostException lost && lost.code() == LostException.Code.REPLACED;
+    }
+
+    private void serve() {
+        List<Thread> terms = new ArrayList<>();
+        try {
+            while (join()) {
+                Hold current = membership;
+                ShardSync sync = new ShardSync(context, current.session, group.name, id);
+                Thread term = context.threads.create("shard-sync", () -> follow(sync));
+                terms.removeIf(thread -> !thread.isAlive());
+                terms.add(term);
+                term.start();
+                LostException loss = Threads.uninterruptibly(() -> awaitLoss(current));
+                if (isFinal(loss)) {
+                    fail(loss.about(current));
+                }
+                // Leaving first keeps the released shards from being granted to this worker again.
+                current.release(Transport.SHORT);
+                sync.leave();
+                // Handlers that outlive their session must not delay the next term.
+                while (term.isAlive() && current.session.loss() == null) {
+                    Threads.join(term, Clock.after(Session.CLOCK_CHECK_INTERVAL));
+                }
+            }
+        } finally {
+            terms.forEach(term -> Threads.join(term, Clock.NEVER));
+            RUNNING.remove(identity());
+        }
+    }
+
+    private static LostException awaitLoss(Hold hold) throws InterruptedException {
+        synchronized (hold.monitor) {
+            while (hold.knownLoss() == null) {
+                hold.monitor.wait();
+            }
+            return hold.knownLoss();
+        }
+    }
+
+    /** Joins the group through any outage. Returns false once the worker is stopping. */
+    private boolean join() {
+        Json request = Json.of("shard_group", group.name).with("worker", registration);
+        while (!task.isStopping()) {
+            try {
+                context.transport.run(task.track(group.preparation()));
+                membership = Threads.uninterruptibly(new Acquisition(context, request, false, Clock.NEVER)::run);
+                if (task.isStopping()) {
+                    membership.lose(STOPPING);
+                }
+                return true;
+            } catch (BatonException e) {
+                if (task.isStopping()) {
+                    break;
+                } else if (isFinal(e)) {
+                    fail(e);
+                } else {
+                    Threads.LOG.log(Level.WARNING, "cannot join " + group + ", retrying: " + e.getMessage());
+                    task.pause();
+                }
+            }
+        }
+        return false;
+    }
+
+    private void follow(ShardSync sync) {
+        try {
+            sync.run(shard -> start(sync, shard));
+        } catch (RuntimeException | Error e) {
+            fail(e);
+        }
+        Threads.uninterruptibly(() -> {
+            sync.awaitReleases();
+            return null;
+        });
+    }
+
+    private void start(ShardSync sync, Shard shard) {
+        Thread previous = latest.get(shard.id());
+        Thread thread = context.threads.create("shard", () -> {
+            try {
+                if (previous != null) {
+                    Threads.join(previous, Clock.NEVER);
+                }
+                long delay = handle(shard);
+                Threads.uninterruptibly(() -> shard.awaitStop(delay));
+            } finally {
+                sync.release(shard);
+                latest.remove(shard.id(), Thread.currentThread());
+            }
+        });
+        latest.put(shard.id(), thread);
+        thread.start();
+    }
+
+    /** Runs the handler, and returns until when to keep the shard unless it is asked for. */
+    private long handle(Shard shard) {
+        long began = Clock.nowWithSuspend();
+        shard.expire(began);
+        if (!shard.hold.isHeld() || shard.isStopping() || task.isStopping()) {
+            return Clock.NEVER;
+        }
+        Throwable thrown = null;
+        shard.hold.beginWork();
+        try {
+            handler.handle(shard);
+        } catch (Exception | Error e) {
+            thrown = e;
+        } finally {
+            shard.hold.endWork();
+        }
+        LostException loss = shard.hold.loss();
+        if (loss != null) {
+            Threads.LOG.log(Level.WARNING, shard + " of " + group + " is lost: " + loss.getMessage());
+        }
+        boolean asked = shard.isStopping();
+        boolean expected = thrown == null
+                || thrown instanceof HandoffException
+                || thrown instanceof LostException
+                || thrown instanceof InterruptedException;
+        if (!asked || !expected) {
+            Threads.LOG.log(Level.WARNING, "the handler of " + shard + " of " + group + " ended unexpectedly", thrown);
+        }
+        if (asked || Clock.now() - began >= RESTART_DELAY_MAX) {
+            restartDelays.remove(shard.id());
+        }
+        return asked
+                ? 0
+                : Clock.after(restartDelays.merge(
+                        shard.id(), RESTART_DELAY_MIN, (last, min) -> Math.min(2 * last, RESTART_DELAY_MAX)));
+    }
+
+    private void fail(Throwable error) {
+        if (failure.compareAndSet(null, error)) {
+            Threads.LOG.log(Level.ERROR, "worker \"" + id + "\" of " + group + " is stopping: " + error);
+        }
+        stop();
+    }
+
+    private void stop() {
+        task.stop();
+        Hold current = membership;
+        if (current != null) {
+            current.lose(STOPPING);
+        }
+    }
+
+    /** Returns the worker's ID in the group. */
+    public String id() {
+        return id;
+    }
+
+    /**
+     * Waits until the worker has stopped.
+     *
+     * @throws ExecutionException if the cluster refused the worker, or another one with the same ID has replaced it
+     */
+    public void await() throws InterruptedException, ExecutionException {
+        task.await();
+        if (failure.get() != null) {
+            throw new ExecutionException(failure.get());
+        }
+    }
+
+    /** Leaves the group, and waits until every shard is handed off. From a handler or a listener, does not wait. */
+    @Override
+    public void close() {
+        stop();
+        if (!context.threads.includesCurrent()) {
+            task.joinUnlessExiting();
+        }
+    }
+}
