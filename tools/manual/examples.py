@@ -36,7 +36,7 @@ def pasted_checks(functions: Path) -> Iterator[Check]:
     with server() as endpoint, TemporaryDirectory() as name:
         directory = Path(name)
         for block in blocks(functions):
-            (directory / block.argument).write_text(block.text.replace(DEFAULT_ENDPOINT, endpoint))
+            (directory / block.argument).write_text(DEFAULT_ENDPOINT.sub(endpoint, block.text))
         for block in blocks(PASTED / "programs.md"):
             program = directory / {"go": "main.go", "js": "main.mjs", "python": "main.py"}[block.language]
             program.write_text(block.text)

@@ -1,6 +1,7 @@
 """Runs servers, example programs and shell blocks, and compares their output with the page."""
 
 import os
+import re
 import signal
 import subprocess
 import time
@@ -13,7 +14,7 @@ from pages import Block
 
 ROOT = Path(__file__).resolve().parents[2]
 BATOND = Path(os.environ.get("BATON_BATOND") or ROOT / "target/debug/batond").resolve()
-DEFAULT_ENDPOINT = "127.0.0.1:2379"
+DEFAULT_ENDPOINT = re.compile(r"(127\.0\.0\.1|localhost):2379")
 TIMEOUT_SECONDS = 120
 
 # The server is already running, and nothing is built.
@@ -99,7 +100,7 @@ def run_shell(blocks: Sequence[Block], endpoint: str) -> None:
         outputs = {block: Path(name, f"line-{block.line}") for block in blocks}
         finished = Path(name, "finished")
         steps = "".join(f"exec >{output}\n{block.text}" for block, output in outputs.items())
-        script = f"{SHELL_PRELUDE}{steps}touch {finished}{SHELL_CLEANUP}".replace(DEFAULT_ENDPOINT, endpoint)
+        script = DEFAULT_ENDPOINT.sub(endpoint, f"{SHELL_PRELUDE}{steps}touch {finished}{SHELL_CLEANUP}")
 
         def problems() -> list[str]:
             if not finished.exists():
