@@ -228,3 +228,14 @@ def test_asyncio_a_loss_cancels_the_handler(baton_server, name):
                 assert await asyncio.wait_for(cancelled.wait(), PATIENCE)
 
     asyncio.run(main())
+
+
+def test_a_write_guard_admits_only_the_owner(client, baton_server, name):
+    call(baton_server, "/v1/guard/add", prefix=name, lock=f"baton.recipes/shards/{name}/owners/0")
+    handler = Handler()
+    handler.finish.set()
+    with client.shards(name, count=1).worker(handler):
+        handler.next().put(name, "owner")
+        with pytest.raises(baton.BatonError, match="lock"):
+            client.kv.put(name, "other")
+    assert client.kv.get(name).value == b"owner"
