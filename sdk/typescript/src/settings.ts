@@ -65,7 +65,7 @@ const DURATION_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/gu;
 
 export function resolveSettings(given: ClientOptions): Settings {
   validate.options(given, {
-    endpoints: typeof given.endpoints === "string" ? validate.text : validate.listOf(validate.text),
+    endpoints: validate.isObject(given) && typeof given.endpoints === "string" ? validate.text : validate.listOf(validate.text),
     ttl: validate.millis(1),
     label: validate.text,
     cacert: validate.nonEmpty,

@@ -182,11 +182,12 @@ export class Transport {
     }
   }
 
-  /** Waits for a slot in the pool. Waiting behind calls that are being served is not an outage, so it postpones the deadline. */
+  /** Waits for a slot in the pool. A backlog that is being served is not an outage, so each response restarts the call timeout. */
   async #takeSlot(call: Call): Promise<boolean> {
     const [queued, { deadline }, { latest = -Infinity }] = [now(), call, call.options];
     const postpone = (): number => {
-      if (latest > deadline) call.deadline = Math.max(deadline, Math.min(deadline + this.#responded - queued, latest));
+      const restarted = this.#responded > queued ? this.#responded + this.#settings.commandTimeout : deadline;
+      call.deadline = Math.max(deadline, Math.min(restarted, latest));
       return call.remaining();
     };
     const isTaken = await this.#slots.take(call.signals, postpone);

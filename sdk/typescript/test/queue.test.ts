@@ -3,7 +3,7 @@ import { test, type TestContext } from "node:test";
 
 import { Invalid, JobFailed, Lost, QueueFull, type ClientOptions, type Queue, type QueueStats } from "baton-client";
 
-import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, unique, until } from "./support.js";
+import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, server, unique, until } from "./support.js";
 
 async function newQueue<T = unknown>(t: TestContext, options?: ClientOptions): Promise<Queue<T>> {
   return (await connect(t, options)).queue<T>(unique());
@@ -238,4 +238,23 @@ test("a handler can stop its worker and close the client, and its job is still a
   await worker.done;
   const { available, claimed } = await queue.stats();
   assert.equal(available + claimed, 0);
+});
+
+test("close from a loss listener waits for the handlers, even if a worker opened the session", async (t) => {
+  const [client, queue, started] = [await connect(t), await newQueue(t), new Gate()];
+  await queue.push(1);
+  client.queue(queue.name).work(
+    async (job) => {
+      started.open();
+      await aborted(job.signal);
+      await client.capabilities();
+    },
+    { grace: 1000 },
+  );
+  await started.opened;
+  const lock = await client.locks.acquire(unique());
+  const closed = new Promise((resolve) => lock.signal.addEventListener("abort", () => resolve(client.close())));
+  await (await server()).revoke(lock);
+  await closed;
+  assert.equal((await queue.stats()).claimed, 0);
 });

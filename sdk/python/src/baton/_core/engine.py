@@ -12,7 +12,7 @@ from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from . import wire
 from .config import Config, default_label
 from .session import CLEANUP_TIMEOUT, Entry, Session
-from .timing import Interrupted, Signal, Slots, backoff, now, wait_any
+from .timing import Interrupted, Signal, backoff, now, wait_any
 from .transport import Request, Transport, log, request_id
 from .wire import Json
 
@@ -34,7 +34,8 @@ class Engine:
         self.running: dict[Signal, object] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._session: Session | None = None
-        self._opening = Slots(1)
+        # Fires when the attempt in progress ends. All callers then resume at once, however many there are.
+        self._opening: Signal | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._shutdown: asyncio.Task[None] | None = None
         self._close_deferred = False
@@ -79,16 +80,18 @@ class Engine:
     async def session(self, deadline: float, *until: Signal) -> Session:
         """Returns the current session, and opens one if there is none."""
         self.ensure_open()
-        if self._session and not self._session.error():
-            return self._session
-        if not await self._opening.acquire(deadline):
-            raise Unavailable(f"cannot open a session: {self.transport.describe_failures()}")
-        try:
-            if not self._session or self._session.error():
-                self._session = await self._open(deadline, *until)
-            return self._session
-        finally:
-            self._opening.release()
+        while not self._session or self._session.error():
+            if self._opening is None:
+                self._opening = opening = Signal()
+                try:
+                    self._session = await self._open(deadline, *until)
+                    return self._session
+                finally:
+                    self._opening = None
+                    opening._set()
+            if not await wait_any(deadline, self._opening):
+                raise Unavailable(f"cannot open a session: {self.transport.describe_failures()}")
+        return self._session
 
     async def _open(self, deadline: float, *until: Signal) -> Session:
         sent: list[float] = []

@@ -52,15 +52,15 @@ class Pool:
         self.responded = -math.inf
         self._idle: list[tuple[Endpoint, Connection]] = []
 
-    async def reserve(self, deadline: float, latest: float) -> float | None:
+    async def reserve(self, deadline: float, timeout: float, latest: float) -> float | None:
         """Takes a slot and returns the call's new deadline, or None if that passes first.
 
-        Waiting behind requests that are being served is not an outage, so it postpones the deadline, up to `latest`.
+        A backlog that is being served is not an outage, so each response restarts `timeout`, up to `latest`.
         """
         queued = now()
 
         def postponed() -> float:
-            return max(deadline, min(deadline + (self.responded - queued), latest)) if latest > deadline else deadline
+            return max(deadline, min(self.responded + timeout, latest)) if self.responded > queued else deadline
 
         return postponed() if await self.slots.acquire(postponed) else None
 
@@ -174,7 +174,8 @@ class Transport:
             raise Closed("the client is closed") from None
 
     async def _retry(self, request: Request, body: bytes) -> Json:
-        deadline = now() + self._config.command_timeout if request.deadline is None else request.deadline
+        timeout = self._config.command_timeout
+        deadline = now() + timeout if request.deadline is None else request.deadline
         endpoints = self._config.endpoints
         pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
         tried: set[Endpoint] = set()
@@ -182,7 +183,7 @@ class Transport:
         rounds, reason = 0, ""
         while now() < deadline:
             token = await self._authorize(request, deadline)
-            if token is None or (postponed := await pool.reserve(deadline, request.latest)) is None:
+            if token is None or (postponed := await pool.reserve(deadline, timeout, request.latest)) is None:
                 break
             deadline = postponed
             endpoint, left, began = endpoints[self._index], self._left, now()
