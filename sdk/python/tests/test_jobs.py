@@ -3,7 +3,7 @@ import sys
 import threading
 
 import pytest
-from support import PATIENCE, background, call, eventually, line, refusal
+from support import PATIENCE, background, call, eventually, line, refusal, reply
 
 import baton
 
@@ -149,6 +149,17 @@ def test_refused_results_fail_the_job(baton_server, client, name):
     jobs.push("x")
     with jobs.worker(lambda job: job.set_result(f"data-{name}/a", "1"), attempts=1):
         eventually(jobs.dead)
+
+
+def test_result_that_is_too_large_for_a_proxy_fails_the_job(proxy, name):
+    proxy.rules["/v1/queue/acknowledge"] = lambda request: reply(b"<html>Request Entity Too Large</html>", 413)
+    with baton.Client(proxy.endpoint) as client:
+        jobs = client.queue(name)
+        jobs.push("x")
+        with jobs.worker(lambda job: job.set_result(f"{name}/out", "1"), attempts=1):
+            [dead] = eventually(jobs.dead)
+    assert dead.last_error.startswith("Invalid: a proxy refused")
+    assert len(proxy.seen("/v1/queue/acknowledge")) == 1
 
 
 def test_stop_returns_unfinished_jobs_without_counting_an_attempt(client, name):

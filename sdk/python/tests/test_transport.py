@@ -1,6 +1,7 @@
 """Failover, retries and HTTP parsing, against scripted servers."""
 
 import contextlib
+import http.server
 import itertools
 import time
 
@@ -133,6 +134,22 @@ def test_final_error_keeps_its_reason_and_is_not_retried(reason, error):
     with scripted(refusal(reason)) as (mock, counter), pytest.raises(error) as raised:
         counter.add()
     assert (raised.value.reason, len(mock.requests)) == (reason, 1)
+
+
+def test_body_over_the_server_limit_is_invalid(client, name):
+    with pytest.raises(baton.Invalid, match="exceeds the limit"):
+        client.kv.put(name, bytes(16 << 20))
+
+
+def test_large_body_within_the_limit_is_sent(client, name):
+    client.kv.put(name, bytes(1 << 20))
+    assert client.kv.get(name).value == bytes(1 << 20)
+
+
+def test_large_body_is_sent_without_100_continue(monkeypatch):
+    monkeypatch.setattr(http.server.BaseHTTPRequestHandler, "handle_expect_100", lambda handler: True)
+    with Mock(in_turn(reply({"header": {"revision": "7"}}))) as mock, baton.Client(mock.endpoint) as client:
+        assert client.kv.put("k", bytes(1 << 20)) == 7
 
 
 def test_unknown_route_is_unsupported_only_if_no_endpoint_serves_it():

@@ -15,6 +15,11 @@ import { isObject, show } from "./validate.js";
 /** Maximum number of concurrent short calls, and of idle connections to a member. */
 export const POOL_SIZE = 16;
 
+/** A larger body waits for `100 Continue`: a refusal during the upload can reset the connection before it is read. */
+const LARGE_BODY = 1 << 20;
+/** Some proxies never send `100 Continue`. */
+const CONTINUE_TIMEOUT = 500;
+
 /** Reasons for the errors of a release that sends only gRPC codes. */
 const REASONS_BY_CODE = new Map([
   [3, "INVALID_ARGUMENT"],
@@ -81,13 +86,15 @@ export class Endpoint {
   send(request: Request): Exchange {
     // Given a URL as well as options, `https.request` of Node.js 20.5 ignores `path`.
     const { hostname, port } = urlToHttpOptions(this.url);
+    const size = Buffer.byteLength(request.body);
+    const expectation = size > LARGE_BODY ? { "Content-Length": size, Expect: "100-continue" } : {};
     const options = {
       hostname,
       port,
       method: "POST",
       path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
       agent: request.isRenewal ? this.#renewalAgent : this.#agent,
-      headers: { ...request.headers, "Content-Type": "application/json" },
+      headers: { ...request.headers, "Content-Type": "application/json", ...expectation },
     };
     if (!this.#tls) return new Exchange(http.request(options), request, "connect");
     this.#context ??= loadContext(this.#tls);
@@ -135,6 +142,7 @@ export class Exchange {
   readonly #response: Promise<http.IncomingMessage>;
   readonly #unsubscribe: Cleanup;
   #cancelTimer: Cleanup | undefined;
+  #cancelUpload: Cleanup | undefined;
   #failure: Failure | undefined;
   #isConnected = false;
   #incoming: http.IncomingMessage | undefined;
@@ -147,8 +155,12 @@ export class Exchange {
       outgoing.on("error", reject).on("close", () => reject(new Error("the connection was closed")));
     });
     const limit = (ms: number): number => Math.min(ms, request.deadline - now());
+    const upload = (): void => {
+      if (!outgoing.writableEnded && !this.#incoming) outgoing.end(request.body);
+    };
     const onConnected = (): void => {
       this.#isConnected = true;
+      if (!outgoing.writableEnded) this.#cancelUpload = after(CONTINUE_TIMEOUT, upload);
       this.#expect("response", limit(request.responseTimeout));
     };
     this.#expect("connection", limit(request.dialTimeout));
@@ -157,7 +169,8 @@ export class Exchange {
       if (outgoing.reusedSocket) onConnected();
       else socket.once(connectEvent, onConnected);
     });
-    outgoing.end(request.body);
+    if (outgoing.hasHeader("Expect")) outgoing.on("continue", upload);
+    else upload();
     this.#unsubscribe = onAbort(request.signals, () => this.#fail("broken", "the call was cancelled"));
   }
 
@@ -197,7 +210,8 @@ export class Exchange {
   close(): void {
     this.#unsubscribe();
     this.#cancelTimer?.();
-    if (!this.#incoming?.readableEnded) this.#outgoing.destroy();
+    this.#cancelUpload?.();
+    if (!this.#incoming?.readableEnded || !this.#outgoing.writableEnded) this.#outgoing.destroy();
   }
 
   async #whole(incoming: http.IncomingMessage): Promise<object> {
@@ -209,7 +223,16 @@ export class Exchange {
     if (incoming.statusCode === 404 && this.#path.startsWith("/v1/") && details?.reason === undefined) {
       throw new Refusal("UNSUPPORTED", `${this.#path} is not served; upgrade the member`);
     }
-    throw refusalIn(message) ?? new Error(`HTTP status ${incoming.statusCode ?? 0} without a Baton response`);
+    const refusal = refusalIn(message);
+    if (incoming.statusCode === 413 && !refusal) {
+      // A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
+      const advice = "send less data, or raise the proxy's limit, such as nginx's client_max_body_size";
+      throw new Refusal(
+        "INVALID_ARGUMENT",
+        `a proxy refused the request to ${this.#path} as too large (HTTP status 413); ${advice}`,
+      );
+    }
+    throw refusal ?? new Error(`HTTP status ${incoming.statusCode ?? 0} without a Baton response`);
   }
 
   #expect(what: string, ms: number): void {

@@ -91,6 +91,15 @@ test("a job whose results are refused is failed instead of staying claimed", asy
   await reaches(queue, { dead: 1 });
 });
 
+test("a job whose results are too large for a proxy is failed without a retry", async (t) => {
+  const proxy = await interceptOnce(t, "/v1/queue/acknowledge", (call) => call.reply(413, "<html>Too Large</html>"));
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  await queue.push(1);
+  queue.work((job) => job.setResult(unique(), ""), { attempts: 1 });
+  await reaches(queue, { dead: 1 });
+  assert.match((await collect(queue.dead()))[0]?.lastError ?? "", /^Invalid: a proxy refused/);
+});
+
 test("a failing job is dead-lettered after the policy's attempts, and can be revived", async (t) => {
   const queue = await newQueue(t);
   await queue.setPolicy({ attempts: 2, backoff: 1 });

@@ -1,4 +1,6 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
 import { test } from "node:test";
 
 import { Unavailable, Unsupported } from "baton-client";
@@ -25,6 +27,27 @@ for (const [name, fault] of Object.entries(FAULTS)) {
     assert.equal(value, 1n);
   });
 }
+
+test("a body over the server's limit is Invalid", async (t) => {
+  const { kv } = await connect(t);
+  await assert.rejects(kv.put(unique(), new Uint8Array(16 << 20)), { name: "Invalid", message: /exceeds the limit/ });
+});
+
+test("a large body within the limit is sent", async (t) => {
+  const [{ kv }, key, value] = [await connect(t), unique(), "é".repeat(1 << 19)];
+  await kv.put(key, value);
+  assert.equal((await kv.get(key))?.value, value);
+});
+
+test("a large body is sent without 100 Continue", async (t) => {
+  const listener = createServer().on("checkContinue", (request, response) => {
+    request.resume().on("end", () => response.end('{"header":{"revision":"7"}}'));
+  });
+  await once(listener.listen(0, "127.0.0.1"), "listening");
+  t.after(() => listener.close());
+  const { kv } = await connect(t, { endpoints: `127.0.0.1:${(listener.address() as { port: number }).port}` });
+  assert.equal(await kv.put("k", new Uint8Array(1 << 20)), 7n);
+});
 
 test("the client stays at the endpoint that it failed over to", async (t) => {
   const first = await mock(t, (call) => call.refuse("UNAVAILABLE"));

@@ -11,6 +11,10 @@ from collections.abc import Mapping
 from .wire import Json
 
 _READ_SIZE = 1 << 16
+# A larger body waits for `100 Continue`: a refusal during the upload can reset the connection before it is read.
+_LARGE_BODY = 1 << 20
+# Some proxies never send `100 Continue`.
+_CONTINUE_TIMEOUT = 0.5
 _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})\b")
 
 
@@ -45,8 +49,12 @@ class Connection:
         """Sends a request and reads the head of the response."""
         self.status, self._complete = 0, False
         fields = {"Host": self._authority, "Content-Type": "application/json", "Content-Length": len(body), **headers}
-        head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
-        self._writer.write(f"POST {target} HTTP/1.1\r\n{head}\r\n".encode() + body)
+        head = f"POST {target} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in fields.items())
+        if len(body) > _LARGE_BODY:
+            self._writer.write(f"{head}Expect: 100-continue\r\n\r\n".encode())
+            await self._send_unless_refused(body)
+        else:
+            self._writer.write(f"{head}\r\n".encode() + body)
         while self.status < 200:
             await self._read_head()
 
@@ -72,6 +80,23 @@ class Connection:
             del self._buffer[: end + 1]
             if line.strip():
                 return self._parse(line)
+
+    async def _send_unless_refused(self, body: bytes) -> None:
+        unsent = [body]
+
+        def send() -> None:
+            if unsent:
+                self._writer.write(unsent.pop())
+
+        timer = asyncio.get_running_loop().call_later(_CONTINUE_TIMEOUT, send)
+        try:
+            await self._read_head()
+        finally:
+            timer.cancel()
+        if self.status < 200:
+            send()
+        elif unsent:
+            self._keep_alive = False
 
     def _parse(self, body: bytes | bytearray) -> Json:
         try:

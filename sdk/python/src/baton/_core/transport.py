@@ -347,7 +347,15 @@ async def _exchange(connection: Connection, request: Request, headers: Mapping[s
         error = error["error"]
     if connection.status == 404 and native and "reason" not in error:
         raise _Refused("UNSUPPORTED", f"the server does not support {request.path}; upgrade batond")
-    raise _refusal(error, f"HTTP status {connection.status}")
+    failure = _refusal(error, f"HTTP status {connection.status}")
+    if connection.status == 413 and not isinstance(failure, _Refused):
+        # A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
+        raise _Refused(
+            "INVALID_ARGUMENT",
+            f"a proxy refused the request to {request.path} as too large (HTTP status 413); "
+            "send less data, or raise the proxy's limit, such as nginx's client_max_body_size",
+        )
+    raise failure
 
 
 def _unwrap(message: Json) -> Json:
