@@ -22,8 +22,8 @@ def test_arguments_precede_baton_batonctl_and_etcdctl_variables(monkeypatch):
 
 
 def test_endpoint_forms():
-    expected = ["http://a:1", "http://[::1]:2", "https://b:3", "https://c:443"]
-    assert endpoints(" a:1, [::1]:2 ,https://b:3/,,https://c") == expected
+    expected = ["http://a:1", "http://[::1]:2", "https://b:3", "https://c:2379", "http://d:2379", "http://[::1]:2379"]
+    assert endpoints(" a:1, [::1]:2 ,https://b:3/,,https://c,d,[::1]") == expected
 
 
 @pytest.mark.parametrize("options", [{"cacert": "ca"}, {"cert": "c", "key": "k"}, {"insecure_skip_tls_verify": True}])
@@ -31,7 +31,7 @@ def test_tls_options_make_https_the_default_scheme(options):
     assert endpoints("a:1,http://b:2", **options) == ["https://a:1", "http://b:2"]
 
 
-@pytest.mark.parametrize("text", ["a", "a:b", "a:0", "a:65536", "ftp://a:1", "a:1/path", "::1:2", ",", "a\r\nX: y:1"])
+@pytest.mark.parametrize("text", ["a:", "a:b", "a:0", "a:65536", "ftp://a:1", "a:1/path", "::1:2", ",", "a\r\nX: y:1"])
 def test_malformed_endpoint_is_invalid(text):
     with pytest.raises(baton.Invalid, match="invalid endpoint"):
         baton.Client(text)

@@ -60,6 +60,8 @@ export interface Settings {
 }
 
 const PREFIXES = ["BATON_", "BATONCTL_", "ETCDCTL_"];
+/** Applies with any scheme, as in batonctl. */
+const DEFAULT_PORT = "2379";
 const UNITS: Record<string, number> = { ns: 1e-6, us: 1e-3, µs: 1e-3, μs: 1e-3, ms: 1, s: 1e3, m: 6e4, h: 3.6e6 };
 const DURATION_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/gu;
 
@@ -158,12 +160,12 @@ function parseEndpoint(endpoint: string, isTls: boolean): URL {
   const invalid = (rule: string): Invalid => new Invalid(`invalid endpoint ${validate.show(endpoint)}: ${rule}`);
   const parts = /^(?:([^:/]+):\/\/)?(\[[^\]]+\]|[^:/?#[\]]+)(?::([^:/]*))?\/?$/.exec(endpoint);
   if (!parts) throw invalid("must be host:port, with an optional http:// or https://");
-  const [, scheme, host = "", port] = parts;
+  const [, scheme, host = "", port = DEFAULT_PORT] = parts;
   if (scheme !== undefined && !/^https?$/i.test(scheme)) throw invalid("the scheme must be http or https");
-  if (port === undefined ? scheme === undefined : !/^\d+$/.test(port) || Number(port) < 1 || Number(port) > 65535) {
+  if (!/^\d+$/.test(port) || Number(port) < 1 || Number(port) > 65535) {
     throw invalid("the port must be a number from 1 to 65535");
   }
-  const url = `${scheme ?? (isTls ? "https" : "http")}://${host}:${port ?? ""}`;
+  const url = `${scheme ?? (isTls ? "https" : "http")}://${host}:${port}`;
   if (!URL.canParse(url)) throw invalid("the host must be a name or an IP address");
   return new URL(url);
 }

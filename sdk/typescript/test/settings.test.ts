@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -50,7 +51,7 @@ test("invalid settings name the field and the rule", () => {
   const cases: [Record<string, string>, object, RegExp][] = [
     [{}, { endpoint: "h:1" }, /unknown option "endpoint"/],
     [{}, { endpoints: "h:abc" }, /"h:abc": the port must be a number/],
-    [{}, { endpoints: "h" }, /"h": the port/],
+    [{}, { endpoints: "h:" }, /"h:": the port/],
     [{}, { endpoints: "unix://h:1" }, /scheme must be http or https/],
     [{}, { endpoints: "http://h:1/path" }, /must be host:port/],
     [{}, { endpoints: [] }, /at least one/],
@@ -63,6 +64,15 @@ test("invalid settings name the field and the rule", () => {
   for (const [variables, options, message] of cases)
     assert.throws(() => clientWith(variables, options), { name: "Invalid", message });
   assert.throws(() => new Client(["h:1"] as ClientOptions), /must be an object with any of endpoints/);
+});
+
+test("an endpoint without a port uses 2379, with any scheme", () => {
+  // The public API would show the port only by connecting to it.
+  const { resolveSettings } = createRequire(__filename)("../../dist/settings.js") as {
+    resolveSettings: (options: ClientOptions) => { endpoints: URL[] };
+  };
+  const origins = resolveSettings({ endpoints: "a,https://b/,[::1],http://c:80" }).endpoints.map((url) => url.origin);
+  assert.deepEqual(origins, ["http://a:2379", "https://b:2379", "http://[::1]:2379", "http://c"]);
 });
 
 test("an IPv6 endpoint is accepted", () => {

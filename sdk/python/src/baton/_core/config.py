@@ -14,6 +14,8 @@ from ..errors import Invalid
 from . import wire
 
 _PREFIXES = ("BATON_", "BATONCTL_", "ETCDCTL_")
+# Applies with any scheme, as in batonctl.
+_DEFAULT_PORT = 2379
 _ENDPOINT = re.compile(r"(?:(https?)://)?(?:\[([0-9A-Fa-f:.]+)\]|([\w.-]+))(?::(\d{1,5}))?/?", re.ASCII)
 _UNITS = {"ns": 1e-9, "us": 1e-6, "\u00b5s": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _DURATION_PART = rf"(\d+(?:\.\d*)?|\.\d+)({'|'.join(_UNITS)})"
@@ -180,11 +182,11 @@ def _endpoint(text: str, tls: bool) -> Endpoint:
     if "@" in text:
         raise Invalid("an endpoint must not contain credentials: pass user and password instead")
     match = _ENDPOINT.fullmatch(text)
-    if not match or not (match[1] or match[4]):
+    if not match:
         raise Invalid(f"invalid endpoint {text!r}: expected host:port, optionally after http:// or https://")
     if match[1]:
         tls = match[1] == "https"
-    port = int(match[4] or (443 if tls else 80))
+    port = int(match[4] or _DEFAULT_PORT)
     if not 0 < port < 65536:
         raise Invalid(f"invalid endpoint {text!r}: the port must be between 1 and 65535")
     return Endpoint(match[2] or match[3], port, tls)
