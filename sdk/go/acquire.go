@@ -145,6 +145,7 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	if h == nil {
 		return nil, errRejoin
 	}
+	h.also, _ = a.fields["also"].([]string)
 	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
 	maps.Copy(body, a.fields)
 	var status holdStatus

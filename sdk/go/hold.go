@@ -3,6 +3,7 @@ package baton
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 )
@@ -12,6 +13,8 @@ type Hold struct {
 	ownership
 	id         uint64
 	kind, name string
+	// also has the further locks that were acquired together with name.
+	also []string
 
 	// changed wakes the goroutine that waits for the grant, or that maintains the registration.
 	changed          chan struct{}
@@ -202,7 +205,12 @@ func (h *Hold) Delete(ctx context.Context, key string) error { return h.Write(ct
 
 // Write applies the operations in one transaction, provided that the hold still exists when the transaction commits.
 // Otherwise it writes nothing and fails with [ErrLost].
+//
+// A put under the name of the held lock or election, such as "orders/42/status" under "orders/42", fails with [ErrInvalid].
 func (h *Hold) Write(ctx context.Context, ops ...Op) error {
+	if err := h.checkOutsideWaitQueue(ops); err != nil {
+		return err
+	}
 	if err := h.Check(); err != nil {
 		return err
 	}
@@ -214,4 +222,19 @@ func (h *Hold) Write(ctx context.Context, ops ...Op) error {
 	}
 	h.lose(lostError(LossReleased, "the fenced write was refused, because the hold no longer exists"))
 	return h.Check()
+}
+
+// checkOutsideWaitQueue rejects a key under the lock's name, which would count as a holder that never releases.
+func (h *Hold) checkOutsideWaitQueue(ops []Op) error {
+	if h.kind != "lock" && h.kind != "election" {
+		return nil
+	}
+	for _, name := range append([]string{h.name}, h.also...) {
+		for _, op := range ops {
+			if strings.HasPrefix(op.putKey, name+"/") {
+				return newError(ErrInvalid, "invalid key %q: it would block the wait queue of %s %q; use another prefix", op.putKey, h.kind, name)
+			}
+		}
+	}
+	return nil
 }

@@ -30,15 +30,21 @@ type rangeResponse struct {
 }
 
 // Op is one operation of [Hold.Write].
-type Op struct{ body object }
+type Op struct {
+	body object
+	// putKey is empty for a delete.
+	putKey string
+}
 
 // PutOp returns an operation that sets a key.
 func PutOp(key string, value []byte) Op {
-	return Op{object{"request_put": object{"key": []byte(key), "value": value}}}
+	return Op{body: object{"request_put": object{"key": []byte(key), "value": value}}, putKey: key}
 }
 
 // DeleteOp returns an operation that deletes a key.
-func DeleteOp(key string) Op { return Op{object{"request_delete_range": object{"key": []byte(key)}}} }
+func DeleteOp(key string) Op {
+	return Op{body: object{"request_delete_range": object{"key": []byte(key)}}}
+}
 
 type txnResponse struct{ Succeeded bool }
 

@@ -228,6 +228,15 @@ func TestARequestToReleaseIsAdvisory(t *testing.T) {
 	ok(t, h.Check())
 }
 
+func TestFencedPutsIntoTheOwnWaitQueueAreInvalid(t *testing.T) {
+	ctx, s := start(t)
+	h := must(s.Client.Lock(ctx, "orders/42", baton.Also("stock")))(t)
+	is(t, h.Put(ctx, "orders/42/status", nil), baton.ErrInvalid)
+	is(t, h.Write(ctx, baton.PutOp("other", nil), baton.PutOp("stock/count", nil)), baton.ErrInvalid)
+	is(t, must(s.Client.Election("e").Campaign(ctx, "me"))(t).Put(ctx, "e/state", nil), baton.ErrInvalid)
+	ok(t, h.Write(ctx, baton.PutOp("orders/421", nil), baton.DeleteOp("orders/42/status")))
+}
+
 func TestFencedWritesPassAWriteGuard(t *testing.T) {
 	ctx, s := start(t)
 	c := s.Client

@@ -1,5 +1,7 @@
 package baton;
 
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
@@ -79,8 +81,11 @@ public final class Hold extends Grant implements AutoCloseable {
      * Applies writes in one transaction that succeeds only while this hold lasts, and returns its revision.
      *
      * @throws LostException if the hold has ended, in which case nothing was written
+     * @throws InvalidException for a put under the name of the held lock or election, such as {@code orders/42/status}
+     *     under {@code orders/42}
      */
     public long write(Writes writes) {
+        writes.putKeys().forEach(this::checkOutsideWaitQueue);
         check();
         Json isHeld;
         synchronized (monitor) {
@@ -96,6 +101,22 @@ public final class Hold extends Grant implements AutoCloseable {
             throw refusal.about(this);
         }
         return response.object("header").number("revision");
+    }
+
+    /** Rejects a key under the lock's name, which would count as a holder that never releases. */
+    private void checkOutsideWaitQueue(String putKey) {
+        String kind = kindOf(request);
+        if (!kind.equals("lock") && !kind.equals("election")) {
+            return;
+        }
+        List<String> names = new ArrayList<>(request.list("also", String.class));
+        names.add(request.text(kind));
+        for (String name : names) {
+            if (putKey.startsWith(name + "/")) {
+                throw new InvalidException("invalid key \"" + putKey + "\": it would block the wait queue of " + kind
+                        + " \"" + name + "\"; use another prefix");
+            }
+        }
     }
 
     /** Changes the value that other clients see for this holder, such as the address of a leader. */

@@ -6,6 +6,7 @@ import java.util.List;
 /** Puts and deletes for one transaction. Not thread-safe. See {@link Hold#write}. */
 public final class Writes {
     private final List<Json> operations = new ArrayList<>();
+    private final List<String> putKeys = new ArrayList<>();
 
     /** Creates an empty transaction. */
     public Writes() {}
@@ -17,7 +18,9 @@ public final class Writes {
 
     /** Adds a put. */
     public Writes put(String key, byte[] value) {
-        return put(key(key).with("value", value.clone()));
+        put(key(key).with("value", value.clone()));
+        putKeys.add(key);
+        return this;
     }
 
     Writes put(Json request) {
@@ -29,6 +32,10 @@ public final class Writes {
     public Writes delete(String key) {
         operations.add(Json.of("request_delete_range", key(key)));
         return this;
+    }
+
+    List<String> putKeys() {
+        return putKeys;
     }
 
     static Json key(String key) {

@@ -151,6 +151,14 @@ class LockTest {
     }
 
     @Test
+    void aFencedPutIntoTheOwnWaitQueueIsInvalid(Client client) throws Exception {
+        Hold hold = client.lock("invoices/42", "stock").acquire();
+        assertThrows(InvalidException.class, () -> hold.put("invoices/42/status", "paid"));
+        assertThrows(InvalidException.class, () -> hold.put("stock/count", "1"));
+        assertTrue(hold.write(new Writes().put("invoices/421", "").delete("invoices/42/status")) > 0);
+    }
+
+    @Test
     void aFencedWriteSatisfiesAWriteGuard(BatonServer server, Client client) throws Exception {
         post(server, "/v1/guard/add", "{'prefix':'guarded/','lock':'guard'}");
         assertThrows(LostException.class, () -> client.kv().put("guarded/k", "v"));
