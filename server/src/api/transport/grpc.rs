@@ -38,6 +38,17 @@ fn is_urgent(path: &str) -> bool {
     ) || path.starts_with("/baton.peer.")
 }
 
+/// Whether a unary call waits for as long as its client asks, so that its duration says nothing about the member.
+fn is_long_poll(path: &str) -> bool {
+    matches!(
+        path,
+        "/baton.v1.Baton/AcquireRate"
+            | "/baton.v1.Baton/NextJobs"
+            | "/baton.v1.Baton/SyncShards"
+            | "/baton.v1.Baton/TakeJobs"
+    )
+}
+
 /// Dispatches a call to its service.
 ///
 /// Not an `async fn`: that would keep its arguments in memory for the whole call.
@@ -283,6 +294,7 @@ impl Counted {
         call.finish(code);
         if let (Some(limit), Some(took)) = (self.slow_call, call.unary_time())
             && took > limit
+            && !is_long_poll(call.path())
         {
             tracing::warn!(
                 method = call.path(),
