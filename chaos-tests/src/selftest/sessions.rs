@@ -12,7 +12,10 @@ mutations! {
     sessions::CHECKER {
         "a retry gets another fencing token" => |history, rng| {
             change(history, rng, |step| match &mut step.what {
-                SessionEvent::Status { token, .. } => Some(*token += 1),
+                SessionEvent::Status { token, .. } => {
+                    *token += 1;
+                    Some(())
+                }
                 _ => None,
             })
         },
