@@ -107,6 +107,11 @@ pub(super) fn safe_after_renewal(ttl: Duration) -> Duration {
     ttl.saturating_sub(margin(ttl))
 }
 
+/// Converts a TTL or a safe time for a response, saturating at the field's maximum.
+pub(super) fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}
+
 fn deadline(sent_at: Duration, ttl: Duration) -> Duration {
     sent_at + safe_after_renewal(ttl)
 }

@@ -16,7 +16,7 @@ use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX};
 use baton_state_machine::Access;
 
 use super::Coordinator;
-use super::session::{Session, safe_after_renewal};
+use super::session::{Session, millis, safe_after_renewal};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::feature_level::WITH_SESSIONS;
 use crate::core::admission::txn_cost;
@@ -112,8 +112,4 @@ fn check_id(id: u64) -> Result<u64, RpcError> {
         )),
         id => Ok(id),
     }
-}
-
-pub(super) fn millis(duration: std::time::Duration) -> u32 {
-    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

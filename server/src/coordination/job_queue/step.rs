@@ -24,7 +24,7 @@ const ITEM_OVERHEAD_BYTES: usize = 5;
 
 /// Whether all members apply steps.
 pub(super) fn has_steps(coordinator: &Coordinator) -> bool {
-    feature_level::of_cluster(&coordinator.core().state().read()) >= feature_level::WITH_QUEUE_STEPS
+    coordinator.has_level(feature_level::WITH_QUEUE_STEPS)
 }
 
 /// The room that is left in a step.

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::queue::Queue;
 use crate::base::clock::uptime;
 use crate::coordination::Coordinator;
-use crate::coordination::session::Session;
+use crate::coordination::session::{Session, millis};
 use crate::rpc::error::RpcError;
 
 /// Default visibility timeout.
@@ -258,8 +258,4 @@ fn age(session: &Session) -> Duration {
 
 fn safe_ms(session: &Session) -> u32 {
     millis(session.safe_for())
-}
-
-fn millis(time: Duration) -> u32 {
-    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
