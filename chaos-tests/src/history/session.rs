@@ -13,7 +13,7 @@ pub struct SessionStep {
     pub sent: Nanos,
     /// When the step was recorded.
     pub at: Nanos,
-    /// What happened.
+    /// The recorded event.
     pub what: SessionEvent,
 }
 

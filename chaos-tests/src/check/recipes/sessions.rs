@@ -22,7 +22,7 @@ const PROMISE: &str = "A session's hold has one fencing token, lasts until its r
 
 const NEVER: Nanos = Nanos::MAX;
 
-/// What is known about a session.
+/// The recorded history of one session.
 #[derive(Default)]
 struct Session {
     /// The latest deadline that a member has promised.
@@ -33,7 +33,7 @@ struct Session {
     holds: BTreeMap<u64, Hold>,
 }
 
-/// What is known about a hold. Each time is the earliest of its kind.
+/// The recorded history of one hold. Each timestamp is that of the first such event.
 #[derive(Default)]
 struct Hold {
     acquiring: Option<Nanos>,
@@ -216,7 +216,7 @@ impl Revisions {
     }
 }
 
-/// What went wrong with a hold, and when.
+/// A violation in a hold's history, with its time.
 type Finding = Option<(String, Nanos)>;
 
 impl Hold {

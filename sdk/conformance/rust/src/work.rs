@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::protocol::{Outcome, emit};
 
-/// What a work holds.
+/// The resource that a work item holds.
 #[derive(Clone)]
 pub enum Held {
     Lock(Grant),
