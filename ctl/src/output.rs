@@ -192,17 +192,23 @@ pub fn table_or_columns(output: &Output, columns: &[Column], rows: Vec<Vec<Strin
     print(&out)
 }
 
-/// Escapes control characters, so that untrusted text cannot break a line or control the terminal.
+/// Escapes control characters and bidirectional controls, so that untrusted text cannot break a line, reorder it or control the
+/// terminal.
 pub fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() {
+        if character.is_control() || is_bidi_control(character) {
             line.extend(character.escape_default());
         } else {
             line.push(character);
         }
     }
     line
+}
+
+/// Returns whether the character has the Unicode property `Bidi_Control`.
+fn is_bidi_control(character: char) -> bool {
+    matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Quotes text as one shell word, for commands that users copy.

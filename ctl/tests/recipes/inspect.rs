@@ -35,6 +35,26 @@ async fn a_held_lock_is_listed_and_described_with_its_session() {
 }
 
 #[tokio::test]
+async fn bidirectional_controls_in_names_and_labels_are_escaped() {
+    let server = Server::start().await;
+    let arguments = ["lock", "a\u{202e}b", "--label=c\u{2066}d"];
+    let mut holder = Background::start(&server.address, &arguments);
+    let key = holder.line().await;
+    let (_, session) = key.trim().rsplit_once('/').expect("a lock key");
+    for (line, expected) in [
+        ("list locks", r"a\u{202e}b"),
+        ("list sessions", r"c\u{2066}d"),
+        ("describe lock a\u{202e}b", r"c\u{2066}d"),
+        (&format!("describe session {session}"), r"a\u{202e}b"),
+    ] {
+        let output = server.ok(line).await;
+        assert!(output.out.contains(expected), "{line}: {output}");
+        let is_raw = output.out.contains(['\u{202e}', '\u{2066}']);
+        assert!(!is_raw, "{line}: {output}");
+    }
+}
+
+#[tokio::test]
 async fn a_cron_job_that_fails_is_a_problem_until_it_is_deleted() {
     let server = Server::start().await;
     let arguments = [
