@@ -119,6 +119,15 @@ async fn a_second_signal_cuts_the_handoff_short() {
 }
 
 #[tokio::test]
+async fn deleting_a_missing_group_succeeds_and_reports_that_it_does_not_exist() {
+    let server = with_group("--count=1").await;
+    let first = server.ok("shard delete g").await;
+    assert_eq!(first.out, "Shard group g deleted\n");
+    let second = server.ok("shard delete g").await;
+    assert_eq!(second.out, "Shard group g does not exist\n");
+}
+
+#[tokio::test]
 async fn a_replaced_worker_exits_with_76() {
     let server = with_group("--count=1").await;
     let mut old = worker(&server, "--id=a", COOPERATIVE);

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use baton_recipes::ShardGroup;
+use baton_client::Code;
+use baton_recipes::{Error, ShardGroup};
 use clap::Args;
 
 use super::{Shards, explain};
@@ -18,10 +19,10 @@ pub struct Set {
     group: String,
     #[command(flatten)]
     shards: Shards,
-    /// Time for which an owner may keep a shard that has to move [default of a new group: 30s]
+    /// How long an owner may keep a shard after a handoff is requested [default for a new group: 30s]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     drain_timeout: Option<Duration>,
-    /// Time for which the shards of a departed worker wait for a worker with the same --id [default of a new group: 0]
+    /// How long the shards of a departed worker stay reserved for a worker with the same --id [default for a new group: 0]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     rejoin_delay: Option<Duration>,
 }
@@ -34,7 +35,7 @@ pub struct Worker {
     worker: String,
 }
 
-/// Move a worker's shards to other workers, and give it no more even after a restart
+/// Move a worker's shards to other workers, and assign it no new shards, even after it restarts
 #[derive(Args, Debug)]
 pub struct Drain {
     #[command(flatten)]
@@ -99,7 +100,7 @@ impl Worker {
         let Self { group, worker } = self;
         let note = match is_member {
             true => "",
-            false => " (no member has this ID at present)",
+            false => " (no worker with this ID is currently in the group)",
         };
         let text = format!("Worker {worker} of shard group {group} is {state}{note}");
         print_result(context, group, &text, |json| {
@@ -112,8 +113,17 @@ impl Worker {
 
 pub async fn delete(context: &Context, name: &str) -> Result<()> {
     let group = ShardGroup::new(&context.client, name)?;
+    // The delete is idempotent, and its response does not say whether the group existed. This read only selects the message.
+    let is_missing = match group.info().await {
+        Ok(_) => false,
+        Err(Error::Client(baton_client::Error::Refused(refusal))) => refusal.code == Code::NotFound,
+        Err(error) => return Err(explain(error)),
+    };
     group.delete().await.map_err(explain)?;
-    let text = format!("Shard group {name} deleted");
+    let text = match is_missing {
+        true => format!("Shard group {name} does not exist"),
+        false => format!("Shard group {name} deleted"),
+    };
     print_result(context, name, &text, |_| {})
 }
 
