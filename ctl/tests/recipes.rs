@@ -71,7 +71,7 @@ async fn queue_commands_read_jobs_from_standard_input_and_print_them() {
     assert!(server.ctl("queue list q").await.out.contains("1 dead"));
     assert_eq!(server.ctl("queue pop q").await.out, "b\n");
     assert_eq!(server.ctl("queue pop q").await.out, "a\nb\n");
-    assert_eq!(server.ctl("queue revive q").await.out, "1 jobs are back\n");
+    assert_eq!(server.ctl("queue revive q").await.out, "1 jobs requeued\n");
 }
 
 #[tokio::test]
@@ -304,7 +304,7 @@ async fn why_reports_a_deadlock() {
     enqueue("p", &leases[1], "bob").await;
     let why = server.ctl("why p").await.out;
     let (_, deadlock) = why.split_once("Deadlock: ").expect("a deadlock report");
-    for wait in ["waits for \"q\", where bob", "waits for \"p\", where ann"] {
+    for wait in ["waits for \"q\" behind bob", "waits for \"p\" behind ann"] {
         assert!(deadlock.contains(wait), "{why}");
     }
 }
@@ -351,7 +351,10 @@ async fn follow_prints_all_values_after_each_change() {
 #[tokio::test]
 async fn a_member_is_in_its_group_while_its_command_runs() {
     let server = Server::start().await;
-    assert_eq!(server.ctl("group list g").await.out, "Nobody is in g\n");
+    assert_eq!(
+        server.ctl("group list g").await.out,
+        "Group g has no members\n"
+    );
     let mut watch = Background::start(&server.address, &["group", "watch", "g"]);
     let join = ["group", "join", "g", "a", "busy", "--", "sleep", "600"];
     let member = Background::start(&server.address, &join);
@@ -371,7 +374,10 @@ async fn a_member_whose_command_exits_immediately_leaves_its_group() {
     let server = Server::start().await;
     for _ in 0..5 {
         assert_eq!(server.ctl("group join g m -- true").await.code, Some(0));
-        assert_eq!(server.ctl("group list g").await.out, "Nobody is in g\n");
+        assert_eq!(
+            server.ctl("group list g").await.out,
+            "Group g has no members\n"
+        );
     }
 }
 
@@ -477,13 +483,16 @@ async fn commands_run_only_as_often_as_their_rate_allows() {
 async fn why_lists_the_busy_and_waiting_workers_of_a_queue() {
     let server = Server::start().await;
     let output = server.ctl("why --queue q").await.out;
-    assert_eq!(output, "Nobody has a job of \"q\", or waits for one\n");
+    assert_eq!(
+        output,
+        "Queue \"q\" has no claimed jobs or waiting workers\n"
+    );
     let job = server.ctl("queue push q job").await.out;
     let script = "echo began; exec sleep 600";
     let mut worker = Background::with_script(&server.address, "queue pop q --label=alice", script);
     assert_eq!(worker.line().await, "began");
     let list = server.ctl("queue list q").await.out;
-    assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");
+    assert!(list.starts_with("1 jobs, 1 of them claimed"), "{list}");
     let _waiting = Background::start(&server.address, &["queue", "pop", "q", "--label=bob"]);
     let why = async || server.ctl("why --queue q").await.out;
     while why().await.lines().count() < 2 {}
@@ -491,10 +500,10 @@ async fn why_lists_the_busy_and_waiting_workers_of_a_queue() {
     let [has, waits] = report.lines().collect::<Vec<_>>()[..] else {
         panic!("{report}");
     };
-    let job = format!("has the job {}, for ", job.trim_end());
+    let job = format!("has held job {} for ", job.trim_end());
     assert!(has.starts_with("alice ") && has.contains(&job), "{report}");
     assert!(
-        waits.starts_with("bob ") && waits.contains("waits for a job, place 1"),
+        waits.starts_with("bob ") && waits.contains("waits for a job at position 1"),
         "{report}"
     );
 }

@@ -20,25 +20,25 @@ use crate::output::{self, Reply};
 use crate::terminal;
 use recipe_grant::RecipeGrant;
 
-/// Turn authentication on or off
+/// Enable or disable authentication
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  batonctl user add root            there has to be a user root first
+  batonctl user add root            # the root user must exist first
   batonctl auth enable
   batonctl --user root get greeting")]
 pub enum Auth {
-    /// Turn authentication on: only users can do anything, and only what their roles permit
+    /// Enable authentication: clients must authenticate, and have only the permissions of their roles
     Enable {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Turn authentication off: everybody may do everything
+    /// Disable authentication, which gives every client full access
     Disable {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Show whether authentication is on
+    /// Show whether authentication is enabled
     Status {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
@@ -101,7 +101,7 @@ fn is_refused_as(error: &baton_client::Error, text: &str) -> bool {
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  batonctl user add alice                      asks for a password
+  batonctl user add alice                      # prompts for a password
   batonctl user grant-role alice readers
   batonctl user get alice --detail")]
 pub enum User {
@@ -117,7 +117,7 @@ pub enum User {
     Get {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
-        /// Show what they permit, too
+        /// Also show the permissions of each role
         #[arg(long)]
         detail: bool,
     },
@@ -131,17 +131,17 @@ pub enum User {
     Passwd {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
-        /// Ask for the password on the terminal; with =false, read it from standard input
+        /// Prompt for the password on the terminal; with =false, read it from standard input
         #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", value_parser = go::parse_bool, action = clap::ArgAction::Set)]
         interactive: bool,
     },
-    /// Give a role to a user
+    /// Grant a role to a user
     #[command(override_usage = "batonctl user grant-role <NAME> <ROLE>")]
     GrantRole {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Take a role away from a user
+    /// Revoke a role from a user
     #[command(override_usage = "batonctl user revoke-role <NAME> <ROLE>")]
     RevokeRole {
         #[arg(hide = true)]
@@ -155,13 +155,13 @@ pub enum User {
 pub struct UserAdd {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// Ask for the password on the terminal; with =false, read it from standard input
+    /// Prompt for the password on the terminal; with =false, read it from standard input
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", value_parser = go::parse_bool, action = clap::ArgAction::Set)]
     interactive: bool,
     /// Password of the new user
     #[arg(long, default_value = "", hide_default_value = true)]
     new_user_password: String,
-    /// The user has no password and logs in with a client certificate
+    /// Create a user without a password, who authenticates with a client certificate
     #[arg(long)]
     no_password: bool,
 }
@@ -330,7 +330,7 @@ pub enum Role {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Show what a role permits
+    /// Show the permissions of a role
     #[command(override_usage = "batonctl role get <ROLE>")]
     Get {
         #[arg(hide = true)]
@@ -341,7 +341,7 @@ pub enum Role {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Permit a role to read or write a key or a range of keys
+    /// Grant a role read or write access to a key or a range of keys
     #[command(
         override_usage = "batonctl role grant-permission [options] <ROLE> <read|write|readwrite> <KEY> [RANGE_END]",
         after_help = "\
@@ -352,7 +352,7 @@ Examples:
 For locks, elections, queues and other recipes, use `batonctl role grant-recipe`."
     )]
     GrantPermission(Permission),
-    /// Take a permission away from a role: name the key and range that it was given for
+    /// Revoke a permission from a role; the key and range must match those of the grant
     #[command(
         override_usage = "batonctl role revoke-permission [options] <ROLE> <KEY> [RANGE_END]"
     )]
@@ -362,8 +362,8 @@ For locks, elections, queues and other recipes, use `batonctl role grant-recipe`
 Examples:
   batonctl role grant-recipe billing lock nightly-report
   batonctl role grant-recipe billing queue invoices
-  batonctl role grant-recipe billing lock --prefix orders/      orders/1, orders/2, ...
-  batonctl role grant-recipe billing all --prefix billing.      every recipe whose name starts with billing.
+  batonctl role grant-recipe billing lock --prefix orders/      # orders/1, orders/2, ...
+  batonctl role grant-recipe billing all --prefix billing.      # every recipe whose name starts with billing.
 
 End a prefix with a separator: the prefix `billing` also matches `billing2`.")]
     GrantRecipe(RecipeGrant),
@@ -375,15 +375,15 @@ Examples:
     RevokeRecipe(RecipeGrant),
 }
 
-/// On which keys.
+/// Flags that select the key range of a permission.
 #[derive(Args, Debug)]
 pub struct Permission {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// All keys that begin with KEY
+    /// Apply to all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on, in byte order
+    /// Apply to all keys greater than or equal to KEY, in byte order
     #[arg(long)]
     from_key: bool,
 }

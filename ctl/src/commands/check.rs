@@ -262,7 +262,7 @@ async fn resident_bytes(context: &Context) -> Result<f64> {
     let page = String::from_utf8_lossy(&page);
     let value = page.lines().find_map(|line| line.strip_prefix(METRIC));
     let value = value.and_then(|value| value.trim().parse().ok());
-    value.ok_or_else(|| unknown(&"its metrics do not include it"))
+    value.ok_or_else(|| unknown(&"its /metrics page has no process_resident_memory_bytes"))
 }
 
 /// The latencies, errors and duration of a `check perf` run.

@@ -11,13 +11,13 @@ use crate::output::{self, json_line};
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  batonctl counter add visits              prints the sum
-  sum=$(batonctl counter add invoices 10)  reserves the IDs from sum-10 to sum-1
+  batonctl counter add visits              # prints the new value
+  sum=$(batonctl counter add invoices 10)  # reserves the IDs from sum-10 to sum-1
   batonctl counter get visits")]
 pub enum Counter {
-    /// Add to a counter, and print the sum
+    /// Add to a counter and print its new value
     ///
-    /// Adding N reserves the IDs from sum-N to sum-1. The sum itself belongs to the next reservation.
+    /// If the new value is V, adding N reserves the IDs from V-N to V-1. V itself belongs to the next reservation.
     Add {
         /// Counter name. A new counter starts at 0
         name: String,
@@ -25,9 +25,9 @@ pub enum Counter {
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         number: i64,
     },
-    /// Print a counter
+    /// Print a counter's value
     Get {
-        /// The name of the counter
+        /// Counter name
         name: String,
     },
 }

@@ -27,11 +27,12 @@ const ROOT: &str = "baton-debug";
 pub enum Debugging {
     /// Save the status, metrics and settings of all members in one archive
     #[command(after_help = "\
-The archive has no stored values, passwords or tokens. It does have addresses, file paths, and the
-names of locks and queues that have a problem or appear in the metrics.
+The archive contains no stored values, passwords or tokens. It does contain addresses, file paths,
+and the names of locks and queues that have a problem or appear in the metrics.
 
-Members that are down are listed in summary.txt. With authentication enabled, settings require the
-root role. Logging in requires quorum; without it, the archive has only metrics and health checks.
+Members that are down are listed in summary.txt. With authentication enabled, collecting the
+settings requires the root role. Authenticating requires quorum, so without quorum the archive
+contains only metrics and health checks.
 
 Examples:
   batonctl debug bundle

@@ -26,7 +26,7 @@ use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 use crate::supervisor::HoldKind;
 
-/// Run a command while leader of an election
+/// Run a command as the leader of an election
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl elect [options] <NAME> [VALUE] -- COMMAND...\n       batonctl elect [options] <NAME> <VALUE>\n       batonctl elect --listen <NAME>\n       batonctl elect --candidates <NAME>\n       batonctl elect --hand-over [--force] <NAME> <VALUE>",
@@ -419,7 +419,7 @@ async fn candidates(context: &Context, name: &str) -> Result<()> {
         });
     }
     if rows.is_empty() {
-        return output::print(format!("Nobody leads {name}, or wants to\n"));
+        return output::print(format!("Election {name} has no leader or candidates\n"));
     }
     let columns = [
         Column::Text("PLACE"),

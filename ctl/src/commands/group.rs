@@ -56,7 +56,7 @@ Without a command, the member stays in the group until batonctl is terminated.
 With a command, batonctl exits with the command's exit code. On SIGINT or SIGTERM, it leaves the
 group first and then forwards the signal. If the cluster becomes unreachable or the member's key is
 deleted, the command keeps running and the member rejoins. If another process joins with the same
-name, this one rejoins when the other has left.
+name, it replaces this member, which rejoins after that process leaves.
 
 Use a member name that is stable across restarts, so that a restarted process is not listed twice."
 )]
@@ -145,7 +145,7 @@ fn list(context: &Context, name: &str, members: BTreeMap<String, Bytes>) -> Resu
         });
     }
     if members.is_empty() && context.output.is_simple() {
-        return output::print(format!("Nobody is in {name}\n"));
+        return output::print(format!("Group {name} has no members\n"));
     }
     let columns = [Column::Text("MEMBER"), Column::Text("VALUE")];
     let rows = members

@@ -45,7 +45,7 @@ impl Guard {
             }
             Self::Remove { prefix } => {
                 client.remove_guard(&prefix).await?;
-                output::print(format!("Everybody can write under {prefix}\n"))
+                output::print(format!("Removed the write guard on prefix {prefix}\n"))
             }
             Self::List => list(context).await,
         }
@@ -65,7 +65,7 @@ async fn list(context: &Context) -> Result<()> {
         });
     }
     if guards.is_empty() {
-        return output::print("there are no guards\n");
+        return output::print("there are no write guards\n");
     }
     let cells = guards
         .into_iter()

@@ -34,8 +34,8 @@ impl History {
         if let Some(count) = self.keep {
             context.client.keep_history(count).await?;
             return output::print(match count {
-                0 => "Holds are not recorded any more\n".to_owned(),
-                count => format!("The last {count} holds are remembered from now on\n"),
+                0 => "Hold history disabled and cleared\n".to_owned(),
+                count => format!("Hold history enabled: keeping the last {count} holds\n"),
             });
         }
         let mut holds: Vec<PastHold> = Vec::new();
@@ -76,7 +76,7 @@ fn print(context: &Context, holds: Vec<PastHold>) -> Result<()> {
         });
     }
     if holds.is_empty() {
-        return output::print("nobody has held it since holds are recorded\n");
+        return output::print("no holds have been recorded\n");
     }
     let columns = [
         Column::Text("LOCK"),

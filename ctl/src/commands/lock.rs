@@ -263,7 +263,9 @@ impl Run {
 /// Removes the holder or waiter with this token.
 async fn release(context: &Context, name: &str, token: Token) -> Result<()> {
     match LockInfo::force_release(&context.client, &name.into(), token).await {
-        Ok(_) => output::print(format!("Lock {name} released from token {token}\n")),
+        Ok(_) => output::print(format!(
+            "Lock {name}: removed the holder or waiter with token {token}\n"
+        )),
         Err(baton_recipes::Error::NoSuchHold { .. }) => Err(Failure::error(format!(
             "lock {name:?} has no holder or waiter with token {token}: check with batonctl lock show {}",
             word(name)

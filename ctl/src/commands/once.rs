@@ -101,7 +101,7 @@ impl Once {
                     session.run_once(&name)?.forget().await
                 })
                 .await?;
-                output::print(format!("{name} can be done again\n"))
+                output::print(format!("{name} was reset and can run again\n"))
             }
         }
     }

@@ -69,7 +69,7 @@ pub struct Limits {
     /// Requests per second that each member accepts from the user
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), group = "limit", conflicts_with_all = ["prefix", "queue"])]
     rate: Option<u32>,
-    /// Requests that each member accepts at once [default: the rate]
+    /// Burst size: the number of requests that each member accepts at once [default: --rate]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), requires = "rate", conflicts_with_all = ["prefix", "queue"])]
     burst: Option<u32>,
 }

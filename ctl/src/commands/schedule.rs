@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::{self, Column, Format, Reply, json_line, table_or_columns};
 
-/// Push jobs to a queue on a timetable, and list schedules
+/// Push jobs to a queue on a recurring schedule, and list schedules
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 The cluster's leader pushes one job at each tick of a schedule, so no client has to stay up. Each
@@ -24,11 +24,11 @@ Examples:
 pub enum Schedule {
     /// Create or replace a schedule
     Set(Set),
-    /// Delete a schedule, and keep its jobs
+    /// Delete a schedule; jobs that it has pushed stay in the queue
     Delete(Name),
     /// Stop pushing jobs until the schedule is resumed
     Pause(Name),
-    /// Resume a paused schedule with its next tick
+    /// Resume a paused schedule, starting at its next tick
     Resume(Name),
     /// List schedules and the jobs of `batonctl run`, with next run and last result
     List {

@@ -78,15 +78,15 @@ With a command, batonctl exits with the command's exit code. On SIGINT or SIGTER
 the instance, waits for --shutdown-delay, and then forwards the signal.
 
 If the cluster becomes unreachable or the instance's key is deleted, the command keeps running and
-the instance is registered again. If another process registers the same ID, this one is registered
-again when the other has deregistered.
+the instance is registered again. If another process registers the same ID, it replaces this
+instance, which is registered again after that process deregisters.
 
 With a health check, the instance is listed as failing until the probe first passes."
 )]
 pub struct Register {
     /// Service name
     name: String,
-    /// Address of the instance, such as 10.0.0.7:8080. Any text that its clients understand
+    /// Address of the instance, such as 10.0.0.7:8080, in any format that its clients understand
     address: String,
     /// Command that serves the address
     #[arg(last = true, hide = true)]
@@ -104,8 +104,8 @@ pub struct Register {
     /// enforces a minimum (2s by default)
     #[arg(long, default_value = "10", value_name = "TIME", value_parser = seconds)]
     ttl: Duration,
-    /// Time that the command keeps serving after a signal has deregistered it, so that clients see the change. A second signal
-    /// ends the delay
+    /// Delay between deregistering the instance and forwarding the signal to the command, so that clients see the
+    /// change. A second signal ends the delay
     #[arg(long, default_value = "1s", value_name = "TIME", value_parser = seconds)]
     shutdown_delay: Duration,
     /// Print only errors, warnings and changes of state
@@ -196,9 +196,11 @@ async fn drain(context: &Context, name: &str, wanted: &str, undo: bool) -> Resul
     }
     let is_failing = |it: &Instance| ids.contains(&&it.id) && it.status == Status::Failing;
     let outcome = match undo {
-        false => "takes no new calls",
-        true if service.list().await?.iter().any(is_failing) => "is not drained, but is failing",
-        true => "takes calls again",
+        false => "is draining and receives no new requests",
+        true if service.list().await?.iter().any(is_failing) => {
+            "is no longer drained, but is still failing"
+        }
+        true => "is no longer drained and receives requests again",
     };
     output::print(format!("{} {outcome}\n", on_one_line(wanted)))
 }

@@ -11,11 +11,11 @@ use clap::{Args, Subcommand};
 use crate::context::Context;
 use crate::error::{Failure, LOST, Result};
 
-/// Spread shards over workers, with one owner for each shard
+/// Distribute shards across workers, with one owner per shard
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-The cluster's leader gives each shard of a group to one worker, and rebalances the shards as
-workers come and go.
+The cluster's leader assigns each shard of a group to one worker, and rebalances the shards as
+workers join and leave.
 
 Examples:
   batonctl shard work orders --count 64 -- ./process.sh
@@ -30,7 +30,7 @@ pub enum Shard {
     Owner(show::Owner),
     Set(manage::Set),
     Drain(manage::Drain),
-    /// Give shards to a drained worker again
+    /// Allow a drained worker to own shards again
     Undrain(manage::Worker),
     /// Delete a group that has no workers
     Delete {

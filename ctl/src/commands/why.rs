@@ -67,8 +67,8 @@ impl Why {
         };
         if response.places.is_empty() {
             line(match self.queue {
-                true => format!("Nobody has a job of \"{name}\", or waits for one"),
-                false => format!("Nobody holds \"{name}\""),
+                true => format!("Queue \"{name}\" has no claimed jobs or waiting workers"),
+                false => format!("\"{name}\" has no holders or waiters"),
             });
         }
         let mut place = 0;
@@ -77,24 +77,31 @@ impl Why {
             let time = go::duration(std::time::Duration::from_secs(one.since_ms / 1000));
             if !one.holds {
                 place += 1;
-                let it = if self.queue { "a job" } else { "it" };
-                line(format!("{who} waits for {it}, place {place}, for {time}"));
+                let what = match self.queue {
+                    true => "a job".to_owned(),
+                    false => format!("\"{name}\""),
+                };
+                line(format!(
+                    "{who} waits for {what} at position {place}, for at least {time}"
+                ));
                 continue;
             }
             if self.queue {
                 let job = on_one_line(&one.job);
-                line(format!("{who} has the job {job}, for {time} at least"));
+                line(format!("{who} has held job {job} for at least {time}"));
                 continue;
             }
             if one.session == 0 {
                 let show = word(&self.name);
                 line(format!(
-                    "A key that is nobody's blocks \"{name}\": batonctl lock show {show} says which"
+                    "A key that belongs to no session blocks \"{name}\". To find the key, run: batonctl lock show {show}"
                 ));
                 continue;
             }
-            let how = if one.read { " to read" } else { "" };
-            line(format!("{who} holds \"{name}\"{how}, for {time} at least"));
+            let how = if one.read { " in shared mode" } else { "" };
+            line(format!(
+                "{who} has held \"{name}\"{how} for at least {time}"
+            ));
         }
         for wait in &response.waits {
             line(names.describe(wait));
@@ -107,7 +114,7 @@ impl Why {
         }
         if !response.deadlock.is_empty() {
             line(
-                "Deadlock: these wait for each other for ever. End one of them, or have it release what it holds:"
+                "Deadlock: these sessions wait for each other. To break the cycle, stop one of them or release one of its locks:"
                     .to_owned(),
             );
         }
@@ -189,10 +196,10 @@ impl SessionNames {
         let (who, before) = (self.who(wait.session), self.who(wait.behind));
         let what = match &wait.name[..] {
             keys::NESTED_COMMAND => return format!("{who} waits for its nested command {before}"),
-            "" => "something else".to_owned(),
+            "" => "another resource".to_owned(),
             name => format!("\"{}\"", on_one_line(name)),
         };
-        format!("{who} waits for {what}, where {before} is before it")
+        format!("{who} waits for {what} behind {before}")
     }
 
     fn name(&self, session: i64) -> &str {

@@ -154,7 +154,10 @@ impl Pairs {
                 Some(Response::ResponsePut(reply)) => self.put(out, reply),
                 Some(Response::ResponseDeleteRange(reply)) => self.deleted(out, reply),
                 Some(Response::ResponseTxn(reply)) => self.txn(out, reply),
-                None => put_line!(out, "an answer this batonctl does not know"),
+                None => put_line!(
+                    out,
+                    "unknown response type: this version of batonctl cannot print it"
+                ),
             }
         }
     }

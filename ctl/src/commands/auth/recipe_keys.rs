@@ -39,7 +39,7 @@ pub enum Kind {
     /// Rate limiters
     #[value(alias = "rate-limiter")]
     Rate,
-    /// Run-once work
+    /// One-time tasks (`batonctl once`)
     Once,
     /// Cron jobs (`batonctl run`)
     Cron,

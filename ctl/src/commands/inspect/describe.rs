@@ -15,7 +15,7 @@ use crate::output::{self, on_one_line};
 /// Show a lock, semaphore, session, service or group, with the state of each client's lease
 #[derive(Args, Debug)]
 #[command(after_help = "\
-With -w json, prints the response of the HTTP API, with all its pages.
+With -w json, prints the same JSON as the HTTP API, with all result pages merged.
 
 Examples:
   batonctl describe lock deploy
@@ -128,7 +128,9 @@ async fn session(context: &Context, id: &str) -> Result<()> {
         "The session holds nothing",
     )?;
     if info.truncated {
-        output::print_stderr("batonctl: the session has more uses than can be shown");
+        output::print_stderr(
+            "batonctl: the list is truncated: the session holds or waits for more resources",
+        );
     }
     Ok(())
 }

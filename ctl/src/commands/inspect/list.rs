@@ -12,11 +12,11 @@ use crate::output::Column::{Number, Text};
 /// Number of entries to request at once.
 pub(super) const PAGE: u32 = 500;
 
-/// List all locks, sessions, services, groups or double barriers, or who waits for whom
+/// List all locks, sessions, services, groups or double barriers, or the wait-for graph
 #[derive(Args, Debug)]
 #[command(after_help = "\
-With -w json, prints the response of the HTTP API, with all its pages. For the other resources, use
-`batonctl queue list`, `batonctl schedule list` and `batonctl shard list`.
+With -w json, prints the same JSON as the HTTP API, with all result pages merged. For other
+resources, use `batonctl queue list`, `batonctl schedule list` and `batonctl shard list`.
 
 Examples:
   batonctl list locks
@@ -36,9 +36,9 @@ enum Kind {
     Locks,
     /// Leases, with what they hold and wait for
     Sessions,
-    /// Services, with their numbers of instances
+    /// Services, with their instance counts
     Services,
-    /// Groups, with their numbers of members
+    /// Groups, with their member counts
     Groups,
     /// Double barriers that have a participant
     Barriers,

@@ -14,12 +14,12 @@ use crate::context::Context;
 use crate::error::{Failure, Result, UNHEALTHY};
 use crate::output::{self, Column, on_one_line};
 
-/// Show what is wrong: lost quorum, deadlocks, stuck locks, backlogs, dead jobs and more
+/// Show cluster problems: lost quorum, deadlocks, stuck locks, backlogs, dead jobs and more
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Exits with 0 if there is no problem, with 69 if there is a critical problem or a warning, and with 1
-if the cluster cannot be asked. A notice does not affect the exit code. With authentication, it
-covers only what the user may read.
+if the request fails. A notice does not affect the exit code. With authentication enabled, the
+report covers only the resources that the user may read.
 
 Examples:
   batonctl status

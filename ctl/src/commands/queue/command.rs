@@ -28,8 +28,8 @@ pub struct Overrides {
     /// Approximate delay before a failed job is retried [default: the queue's policy, or exponential backoff from 1s]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     retry_in: Option<Duration>,
-    /// Visibility timeout: stop the command within this time and count the attempt as failed. SIGTERM comes first, but not
-    /// before half of the time has passed [default: the queue's policy, or none]
+    /// Visibility timeout: stop the command within this time and count the attempt as failed. SIGTERM precedes SIGKILL, and is
+    /// not sent before half of the timeout has elapsed [default: the queue's policy, or none]
     #[arg(long, value_name = "TIME", value_parser = positive)]
     time_limit: Option<Duration>,
 }

@@ -31,11 +31,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
     override_usage = "batonctl queue work [options] <NAME> -- <COMMAND...>",
     after_help = "\
 Each command gets a job on standard input, and the same environment as with `queue pop`. Exit code 0
-acknowledges the job. After any other, the job is retried with a backoff.
+acknowledges the job. After any other exit code, the job is retried with a backoff.
 
 On SIGTERM or SIGINT, the worker stops claiming jobs and gives the running commands --grace to
 finish. It then stops them, returns their jobs without counting an attempt, and exits with code 0.
-A second signal ends the grace period. The worker reconnects after an outage of the cluster."
+A second signal ends the grace period. The worker reconnects after a cluster outage."
 )]
 pub struct Work {
     /// Queue name

@@ -14,18 +14,18 @@ use crate::output::{self, Column, Value, json_line, on_one_line, table_or_column
 pub struct Show {
     /// Name of the group
     group: String,
-    /// List the owner of each shard instead of the workers. JSON always has both
+    /// List the owner of each shard instead of the workers. JSON output always includes both
     #[arg(long)]
     owners: bool,
 }
 
-/// Show the owner of a key's shard, or of a shard
+/// Show the owner of a shard, selected by application key or by name
 #[derive(Args, Debug)]
 #[command(after_help = "Exits with code 1 if the shard has no owner at present.")]
 pub struct Owner {
     /// Name of the group
     group: String,
-    /// Application key, which is hashed to one of the group's counted shards
+    /// Application key, which is hashed to a shard; the group must have numbered shards (--count)
     // Not named `key`, which is the ID of the global --key.
     #[arg(
         value_name = "KEY",

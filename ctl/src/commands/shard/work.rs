@@ -31,7 +31,7 @@ The next owner starts once the command has exited. If the cluster is unreachable
 stopped before their shards can be lost. A command that exits on its own is restarted with a backoff.
 
 On SIGTERM or SIGINT, the worker hands off all its shards and exits with code 0. After a second
-signal, the commands have only --grace left. The worker joins again after an outage of the cluster,
+signal, the commands have only --grace left. The worker rejoins after a cluster outage,
 and exits with code 76 if another worker joins with the same --id.
 
 Environment of the command:
@@ -49,13 +49,13 @@ pub struct Work {
     command: Vec<OsString>,
     #[command(flatten)]
     shards: Shards,
-    /// Stable ID, with which a restarted worker gets its shards back within the group's rejoin delay [default: random]
+    /// Stable worker ID; a worker that restarts within the group's rejoin delay gets its shards back [default: random]
     #[arg(long)]
     id: Option<String>,
     /// Address at which routers reach this worker
     #[arg(long)]
     address: Option<String>,
-    /// Share of the shards, relative to the other workers
+    /// Weight that determines this worker's share of the shards, relative to the other workers
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     weight: u32,
     /// Lease TTL, after which the shards of a dead worker move: seconds, or a duration such as 1m30s

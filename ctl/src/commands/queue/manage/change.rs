@@ -36,7 +36,7 @@ pub struct RunNow {
     jobs: Vec<JobId>,
 }
 
-/// Permanently delete a queue's jobs, and keep its policy and schedules
+/// Permanently delete a queue's jobs, but keep its policy and schedules
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Jobs that are pushed, or change their state, while the command runs are kept.
@@ -135,7 +135,7 @@ pub async fn revive_all(context: &Context, name: &str) -> Result<u64> {
     if revived < dead {
         let skipped = job_count(dead - revived);
         output::print_stderr(format_args!(
-            "batonctl: {skipped} not revived: a job stays dead while another job has its deduplication key"
+            "batonctl: {skipped} not revived: a job stays dead-lettered while another job has the same deduplication key"
         ));
     }
     Ok(revived)

@@ -28,7 +28,7 @@ pub struct Extend {
     name: String,
     /// Job ID
     job: JobId,
-    /// New visibility timeout, counted from now [default: that of the queue's policy, or 30s]
+    /// New visibility timeout, counted from now [default: the queue's policy, or 30s]
     #[arg(long, value_name = "TIME", value_parser = time_limit_ms)]
     time_limit: Option<u32>,
     /// Extend only the claim with this fencing token [default: the current claim]
@@ -79,7 +79,7 @@ impl Extend {
         }
         let safe = go::duration(Duration::from_millis(response.safe_ms.into()));
         output::print(format!(
-            "The claim on job {} lasts at least {safe}, unless its worker ends it\n",
+            "Extended the claim on job {}: it does not expire for at least {safe}\n",
             self.job
         ))
     }

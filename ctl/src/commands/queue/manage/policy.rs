@@ -17,8 +17,8 @@ use crate::output::{Column, json_line, table_or_columns};
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The policy is stored with the queue and applies to all producers and workers, and to jobs that are
-already queued. Settings that are not named keep their value. A worker's own options override the
-policy; of two capacities, the lower applies.
+already queued. Settings that you omit keep their value. A worker's own options override the
+policy. If a producer also passes a capacity, the lower one applies.
 
 Examples:
   batonctl queue policy mails
@@ -54,7 +54,7 @@ struct Changes {
     /// How long a dead-lettered job is kept
     #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
     dead_retention: Option<Duration>,
-    /// Maximum number of jobs that all workers together hold at the same time
+    /// Maximum number of jobs claimed concurrently, across all workers
     #[arg(long, value_name = "NUMBER")]
     concurrency: Option<u32>,
     /// Restore these settings to their default
