@@ -68,7 +68,7 @@ fn service(via: Raw) -> BatonClient<Raw> {
 
 impl Client {
     /// Returns whether [`next_jobs`](Self::next_jobs), [`push_jobs`](Self::push_jobs) and [`fail_job`](Self::fail_job) are
-    /// available. They are not on etcd, behind its gRPC proxy, in a namespace, or until every member of a Baton cluster has them.
+    /// available. They are unavailable on etcd, behind its gRPC proxy, in a namespace, or until every member of a Baton cluster has them.
     ///
     /// The first call sends a probe that names `queue` and has no effect. The client caches the result.
     ///

@@ -133,7 +133,7 @@ impl ResumePoint {
     /// for example after a compaction, the check passes too, and the resumed watch gets the rejection.
     ///
     /// # Errors
-    /// [`WatchError::Reset`] if the cluster has another history, or [`WatchError::Failed`] if the member is unavailable.
+    /// [`WatchError::Reset`] if the cluster's history has diverged, or [`WatchError::Failed`] if the member is unavailable.
     pub async fn verify(&self, via: &Raw) -> Result<(), WatchError> {
         if self.reached == 0 {
             return Ok(());
@@ -155,7 +155,7 @@ impl ResumePoint {
             format!("its revision went back from {before} to {now}")
         } else if self.is_contradicted(via).await? {
             let revision = self.evidence_revision();
-            format!("revision {revision} now has other contents")
+            format!("the data at revision {revision} has changed")
         } else {
             return Ok(());
         };

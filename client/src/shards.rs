@@ -79,7 +79,7 @@ impl Client {
         Ok(())
     }
 
-    /// Drains a worker, or undoes that. Returns whether the worker is a member.
+    /// Drains a worker, or ends its drain. Returns whether the worker is a member.
     ///
     /// # Errors
     /// See [`Error`].
@@ -129,7 +129,7 @@ impl Client {
         self.shared.core.call(policy, send).await.map_err(explain)
     }
 
-    /// Ends ownerships of shards. Idempotent.
+    /// Releases shards that a worker owns. Idempotent.
     ///
     /// # Errors
     /// See [`Error`].

@@ -85,8 +85,8 @@ impl Counter {
         counter::value(response.kvs.first()).map_err(|error| self.inner.invalid(error, 0))
     }
 
-    /// Adds `much` to the counter and returns the sum. Used for IDs, the call reserves the range `sum - much..sum`, which
-    /// excludes the sum. A [`Sequence`], `batonctl counter add` and `/v1/counter` reserve by the same rule.
+    /// Adds `much` to the counter and returns the new value, `sum`. For ID allocation, the call reserves the half-open range
+    /// `sum - much..sum`. A [`Sequence`], `batonctl counter add` and `/v1/counter` reserve by the same rule.
     ///
     /// Once polled, the addition runs in a task: if you drop the future, it may or may not be applied.
     ///

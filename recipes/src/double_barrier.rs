@@ -155,7 +155,7 @@ pub enum EnterError {
     },
     /// The current generation is complete without this member.
     #[error(
-        "the barrier is full with {} members ({}): this member is surplus, or must enter with one of these names",
+        "the barrier is full with {} members ({}): there is no room for another member, and a restarted member must use its previous name",
         roster.len(), roster.join(", ")
     )]
     Full {

@@ -104,7 +104,7 @@ impl Election {
     /// Returns a stream of the current leader and every later change. Changes in quick succession may be coalesced. The stream
     /// pauses while the server is unreachable, then resumes where it stopped.
     ///
-    /// The stream ends only with an error. It needs no session, and continues after that of this election has ended.
+    /// The stream ends only with an error. It needs no session, so it continues after this election's session has ended.
     /// You can drop it at any time.
     ///
     /// # Errors
@@ -133,7 +133,7 @@ impl Election {
 
     /// Campaigns, and runs `work` whenever this candidate leads. If the leadership is lost, `work` is dropped at
     /// whatever point it has reached. After that, and whenever `work` returns `Continue`, the candidate resigns and
-    /// joins the end of the queue again. `Break` ends it.
+    /// joins the end of the queue again. When `work` returns `Break`, the call returns.
     ///
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
     ///

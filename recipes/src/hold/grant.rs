@@ -158,7 +158,7 @@ impl Grant {
     ///
     /// # Errors
     /// [`Error::Stale`] if the hold had ended by then, [`Error::Lost`] if that was known before anything was sent: in
-    /// both cases nothing was done. [`Error::Invalid`] if the transaction would write under the name of the lock, where
+    /// both cases the transaction had no effect. [`Error::Invalid`] if the transaction would write under the name of the lock, where
     /// only its holder and waiters may have keys. [`Error::Client`], whose outcome may be unknown.
     pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, Error> {
         use pb::response_op::Response;

@@ -46,7 +46,7 @@ fn unless_unimplemented<T>(result: Result<T, Error>) -> Result<Option<T>, Error>
 }
 
 fn unknown(error: &Error) -> Error {
-    let reason = format!("a response was lost, and then: {error}");
+    let reason = format!("a response was lost, and the retry failed: {error}");
     ClientError::Unknown { reason }.into()
 }
 

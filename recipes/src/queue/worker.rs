@@ -54,7 +54,7 @@ pub struct ActiveJob {
     phase: watch::Receiver<Phase>,
 }
 
-/// The reason for which a handler must stop.
+/// The reason why a handler must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stop {

@@ -78,7 +78,7 @@ impl SessionBuilder {
     /// If this fails or the future is dropped early, an empty lease may remain until it expires.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the times contradict each other, [`Error::Client`] if the server rejects the request or can't be
+    /// [`Error::Invalid`] if the TTL or margin is out of range, [`Error::Client`] if the server rejects the request or can't be
     /// reached.
     pub async fn open(self) -> Result<Session, Error> {
         if self.ttl.is_zero() {

@@ -79,10 +79,11 @@ impl ShardGroup {
         self.set(config, true).await
     }
 
-    /// Creates the group, or changes the settings that `config` has. Returns whether anything changed.
+    /// Creates the group, or updates the settings that are set in `config`. Returns whether anything changed.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if `config` exceeds a limit. [`Error::Client`], also if neither the group nor `config` has shards.
+    /// [`Error::Invalid`] if `config` exceeds a limit. [`Error::Client`] if the request fails, or if the group is new and
+    /// `config` specifies no shards.
     pub async fn configure(&self, config: ShardConfig) -> Result<bool, Error> {
         self.set(config, false).await
     }
@@ -109,8 +110,8 @@ impl ShardGroup {
         Ok(ShardGroupInfo::decode(info))
     }
 
-    /// Moves a worker's shards to other workers and gives it no more, even after a restart. Does not wait for the handoffs.
-    /// Returns whether the worker is a member.
+    /// Moves a worker's shards to other workers and assigns it no new shards, even after it restarts. Does not wait for the
+    /// handoffs. Returns whether the worker is a member.
     ///
     /// # Errors
     /// [`Error::Invalid`] for an invalid ID, or [`Error::Client`].
@@ -147,7 +148,7 @@ impl ShardGroup {
     /// Returns the owner of a shard, if it has one. For lookups without a request, use [`watch`](Self::watch).
     ///
     /// # Errors
-    /// [`Error::Client`], also if the group has no such shard.
+    /// [`Error::Client`] if the request fails or the group has no such shard.
     pub async fn owner(&self, shard: &str) -> Result<Option<ShardOwner>, Error> {
         self.find(Of::Shard(shard.to_owned())).await
     }
@@ -155,7 +156,7 @@ impl ShardGroup {
     /// Returns the owner of [a key's shard](crate::shard_of), if it has one.
     ///
     /// # Errors
-    /// [`Error::Client`], also if the group's shards are named.
+    /// [`Error::Client`] if the request fails or the group has named instead of numbered shards.
     pub async fn owner_of(&self, key: &str) -> Result<Option<ShardOwner>, Error> {
         self.find(Of::Key(key.to_owned())).await
     }

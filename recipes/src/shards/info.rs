@@ -8,7 +8,7 @@ use baton_recipes_core::shards::{DEFAULT_DRAIN_TIMEOUT_MS, check_config};
 
 use crate::{Error, SessionId, Token};
 
-/// Settings of a [`ShardGroup`](crate::ShardGroup). The default value sets nothing, so that a change can start from it.
+/// Settings of a [`ShardGroup`](crate::ShardGroup). The default value changes no setting; use it for a partial update.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct ShardConfig {
@@ -35,7 +35,7 @@ impl ShardConfig {
         }
     }
 
-    /// Sets how long an owner may keep a shard after a handoff is requested. A new group has 30 s.
+    /// Sets how long an owner may keep a shard after a handoff is requested. The default for a new group is 30 s.
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
         self.drain_timeout = Some(timeout);
         self
@@ -81,9 +81,9 @@ fn millis(what: &str, time: Option<Duration>) -> Result<Option<u32>, Error> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShardGroupInfo {
-    /// Number of counted shards, or 0 if the shards are named.
+    /// Number of shards if they are [numbered](ShardConfig::count), or 0 if the shards are named.
     pub count: u32,
-    /// Names of the shards, or empty if they are counted.
+    /// Names of the shards, or empty if they are numbered.
     pub names: Vec<String>,
     /// See [`ShardConfig::drain_timeout`].
     pub drain_timeout: Duration,
@@ -93,7 +93,7 @@ pub struct ShardGroupInfo {
     pub workers: Vec<ShardWorkerInfo>,
     /// Number of shards without an owner.
     pub unowned: u32,
-    /// The ownerships, in key order.
+    /// The owner of each owned shard, in key order.
     pub owners: Vec<ShardOwner>,
 }
 
@@ -111,7 +111,7 @@ pub struct ShardWorkerInfo {
     pub session: Option<SessionId>,
     /// Number of shards that the worker owns, including those that it has yet to release.
     pub shards: u32,
-    /// Whether an operator drains the worker.
+    /// Whether an operator has drained the worker.
     pub is_draining: bool,
 }
 
@@ -140,7 +140,7 @@ pub enum OwnershipState {
     Owned,
     /// The worker has been asked to release the shard.
     Releasing,
-    /// The drain timeout has passed. The ownership ends when its last deadline has passed.
+    /// The drain timeout has expired. The worker loses the shard at its current deadline, which is no longer extended.
     Revoked,
 }
 

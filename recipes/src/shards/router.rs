@@ -55,7 +55,7 @@ impl ShardGroup {
 }
 
 impl ShardRouter {
-    /// Returns the number of counted shards: 0 if the shards are named, or if the group does not exist.
+    /// Returns the shard count, or 0 if the shards are named or the group does not exist.
     pub fn count(&self) -> u32 {
         self.routes.borrow().count
     }
@@ -68,7 +68,7 @@ impl ShardRouter {
     /// Returns the owner of [a key's shard](shard_of), if it has one.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the group has no counted shards.
+    /// [`Error::Invalid`] if the group has named shards or does not exist.
     pub fn owner_of(&self, key: &str) -> Result<Option<ShardOwner>, Error> {
         let routes = self.routes.borrow();
         if routes.count == 0 {

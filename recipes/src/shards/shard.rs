@@ -62,7 +62,7 @@ impl Shard {
         Self { inner }
     }
 
-    /// Returns the name of the shard. Counted shards are named `0`, `1` and so on.
+    /// Returns the name of the shard. Numbered shards are named `0`, `1` and so on.
     pub fn id(&self) -> &str {
         &self.inner.id
     }

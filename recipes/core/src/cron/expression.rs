@@ -52,7 +52,7 @@ impl Expression {
             ["@EVERY", ref parts @ ..] => return interval(parts).map(Self::Every),
             ["@REBOOT", ..] => {
                 return Err(
-                    "@reboot is an event of one machine, not a time: use a service manager"
+                    "@reboot is not supported, because a cluster has no single boot time: use a service manager"
                         .to_owned(),
                 );
             }
@@ -89,7 +89,7 @@ impl Expression {
 }
 
 const FIELD_ORDER: &str =
-    "with six or seven fields, the first is the second and the seventh is the year";
+    "with six or seven fields, the first field is seconds and the seventh is the year";
 
 /// Rejects the expressions of six or seven fields that mean different times to different schedulers.
 fn check_quartz(

@@ -72,7 +72,7 @@ impl Timetable {
                 .filter(|other| Some(*other) != named.iana_name())
             {
                 return Err(invalid(format!(
-                    "its time zone contradicts {other:?}: give only one of them"
+                    "its time zone prefix {name:?} contradicts the time zone {other:?}: specify only one of them"
                 )));
             }
             (zone, fields) = (Some(named), rest);

@@ -94,7 +94,7 @@ enum Selection {
     Revive,
 }
 
-/// A change of many jobs, in batches. Await it to get the number of changed jobs, or call [`next_batch`](Self::next_batch) to
+/// A bulk operation on jobs, in batches. Await it to get the number of changed jobs, or call [`next_batch`](Self::next_batch) to
 /// follow its progress.
 ///
 /// It skips jobs that are pushed, or change their state, after it has started. If it fails or is dropped, it may have changed
