@@ -136,7 +136,7 @@ pub enum ApplyError {
     AnswerTooLong,
 }
 
-/// What the rest of the server must do because of an entry.
+/// A side effect of an applied entry, which the rest of the server must carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// A lease was granted.
@@ -265,7 +265,7 @@ impl Previous {
     }
 }
 
-/// What happened to a key.
+/// The kind of change to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum EventKind {

@@ -24,11 +24,11 @@ pub enum LoadError {
         table: Table,
         /// Key of the row.
         key: Bytes,
-        /// What is wrong with it.
+        /// Description of the defect.
         reason: &'static str,
     },
     /// Rows must arrive in table order.
-    #[error("row {key:?} of table {table:?} comes after a higher one")]
+    #[error("row {key:?} of table {table:?} is out of order")]
     OutOfOrder {
         /// The table.
         table: Table,
@@ -121,16 +121,18 @@ impl Loading {
             reason,
         };
         let (rev, tombstone) =
-            Rev::from_row_key(&key).ok_or_else(|| malformed("not a revision"))?;
+            Rev::from_row_key(&key).ok_or_else(|| malformed("invalid revision"))?;
         if self.last.is_some_and(|last| last >= rev) {
             return Err(LoadError::OutOfOrder { table, key });
         }
         self.last = Some(rev);
-        let row_bytes =
-            u32::try_from(key.len() + value.len()).map_err(|_| malformed("too large"))?;
-        let kv = KeyValue::decode(value).map_err(|_| malformed("not a pair"))?;
+        let row_bytes = u32::try_from(key.len() + value.len())
+            .map_err(|_| malformed("the row is too large"))?;
+        let kv = KeyValue::decode(value).map_err(|_| malformed("invalid key-value pair"))?;
         if !tombstone && (kv.mod_revision != rev.main || kv.version < 1) {
-            return Err(malformed("the pair belongs to another revision"));
+            return Err(malformed(
+                "the key-value pair does not match the row's revision",
+            ));
         }
         let change = Change {
             main: rev.main,
@@ -141,7 +143,7 @@ impl Loading {
             lease: kv.lease,
         };
         if tombstone && (change.version, change.lease, kv.value.len()) != (0, 0, 0) {
-            return Err(malformed("a tombstone with content"));
+            return Err(malformed("the tombstone is not empty"));
         }
         if !(tombstone && planted(Mutant::RevisionReused)) {
             self.state.revision = self.state.revision.max(rev.main);
@@ -170,59 +172,63 @@ impl State {
         } else if key == rows::COMPACT {
             let revision = value[..]
                 .try_into()
-                .map_err(|_| malformed("not a revision"))?;
+                .map_err(|_| malformed("invalid revision"))?;
             self.compact_revision = i64::from_be_bytes(revision);
         } else if let Some(number) = key.strip_prefix(rows::ANSWER) {
-            let number = rows::number_of(number).ok_or_else(|| malformed("not a number"))?;
+            let number = rows::number_of(number).ok_or_else(|| malformed("invalid number"))?;
             if !self.answers.insert_encoded(number, value) {
-                return Err(malformed("not the next answer"));
+                return Err(malformed(
+                    "the deduplication record is invalid or out of sequence",
+                ));
             }
         } else if key == rows::HISTORY {
             let count = value[..]
                 .try_into()
-                .map_err(|_| malformed("not a number"))?;
+                .map_err(|_| malformed("invalid number"))?;
             self.holds.restore_count(u32::from_be_bytes(count));
         } else if let Some(number) = key.strip_prefix(rows::HOLD) {
-            let number = rows::number_of(number).ok_or_else(|| malformed("not a number"))?;
-            let hold = StoredHold::decode(value).map_err(|_| malformed("not a hold"))?;
+            let number = rows::number_of(number).ok_or_else(|| malformed("invalid number"))?;
+            let hold = StoredHold::decode(value).map_err(|_| malformed("invalid hold record"))?;
             self.holds.restore(number, hold);
         } else if let Some(prefix) = key.strip_prefix(rows::GUARD) {
             self.guards
                 .set(&Bytes::copy_from_slice(prefix), Some(value));
         } else if let Some(subject) = key.strip_prefix(rows::QUOTA) {
-            let subject = QuotaSubject::decode(subject).map_err(|_| malformed("not a quota"))?;
-            let limits = QuotaLimits::decode(value).map_err(|_| malformed("not a quota"))?;
+            let subject =
+                QuotaSubject::decode(subject).map_err(|_| malformed("invalid quota record"))?;
+            let limits =
+                QuotaLimits::decode(value).map_err(|_| malformed("invalid quota record"))?;
             self.quotas.set(&subject, Some(limits), &self.index);
         } else if key.starts_with(rows::LEASE) {
             let StoredLease { id, ttl, ttl_ms } =
-                StoredLease::decode(value).map_err(|_| malformed("not a lease"))?;
+                StoredLease::decode(value).map_err(|_| malformed("invalid lease record"))?;
             let row = rows::lease(id, ttl, ttl_ms);
             if row.key != key || !self.leases.grant(id, ttl, ttl_ms, &row) {
-                return Err(malformed("the lease has another id"));
+                return Err(malformed("the lease ID does not match the row key"));
             }
         } else if key.starts_with(rows::MEMBER) {
             let StoredMember { member, version } =
-                StoredMember::decode(value).map_err(|_| malformed("not a member"))?;
-            let member = member.ok_or_else(|| malformed("not a member"))?;
+                StoredMember::decode(value).map_err(|_| malformed("invalid member record"))?;
+            let member = member.ok_or_else(|| malformed("invalid member record"))?;
             if rows::removed_member(member.id).key != key {
-                return Err(malformed("the member has another id"));
+                return Err(malformed("the member ID does not match the row key"));
             }
             self.members.restore(member, version);
         } else if key == rows::AUTH {
-            let stored = StoredAuth::decode(value).map_err(|_| malformed("not of users"))?;
+            let stored = StoredAuth::decode(value).map_err(|_| malformed("invalid auth record"))?;
             self.auth.restore(&stored);
         } else if key.starts_with(rows::AUTH_USER) {
-            let user = User::decode(value).map_err(|_| malformed("not a user"))?;
+            let user = User::decode(value).map_err(|_| malformed("invalid user record"))?;
             let name = name_of(&user.name);
             if rows::removed_user(&name).key != key {
-                return Err(malformed("the user has another name"));
+                return Err(malformed("the user name does not match the row key"));
             }
             self.auth.restore_user(name, user);
         } else if key.starts_with(rows::AUTH_ROLE) {
-            let role = Role::decode(value).map_err(|_| malformed("not a role"))?;
+            let role = Role::decode(value).map_err(|_| malformed("invalid role record"))?;
             let name = name_of(&role.name);
             if rows::removed_role(&name).key != key {
-                return Err(malformed("the role has another name"));
+                return Err(malformed("the role name does not match the row key"));
             }
             self.auth.restore_role(name, role.key_permission);
         } else if key.starts_with(v2::ROWS) {
@@ -231,7 +237,7 @@ impl State {
         {
             self.alarms.restore(member, alarm, !value.is_empty());
         } else {
-            return Err(malformed("of no known kind"));
+            return Err(malformed("unknown row type"));
         }
         Ok(())
     }

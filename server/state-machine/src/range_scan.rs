@@ -56,7 +56,7 @@ struct Pick {
     value: Option<Bytes>,
 }
 
-/// Which of the visited keys must be retained for the response.
+/// Selects the visited keys that must be retained for the response.
 #[derive(Clone, Copy, Debug)]
 enum Keep {
     /// Only counting.

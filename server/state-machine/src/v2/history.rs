@@ -35,10 +35,10 @@ impl History {
     }
 
     pub(super) fn restore(&mut self, index: &[u8], value: Bytes) -> Result<(), &'static str> {
-        let event = V2Event::decode(value).map_err(|_| "not an event of v2")?;
+        let event = V2Event::decode(value).map_err(|_| "invalid v2 event")?;
         let is_next = self.0.is_empty() || self.index() + 1 == index_of(&event);
         if index != index_of(&event).to_be_bytes() || !is_next {
-            return Err("the event has another index");
+            return Err("the v2 event's index does not match the row key, or is out of sequence");
         }
         self.0.push_back(Arc::new(event));
         Ok(())

@@ -217,11 +217,11 @@ impl Tree {
             self.bytes += (key.len() + value.len()) as u64;
             return self.history.restore(index, value);
         }
-        let path = key.strip_prefix(KEY).ok_or("of no known kind")?;
-        let node = V2Node::decode(value).map_err(|_| "not a key of v2")?;
+        let path = key.strip_prefix(KEY).ok_or("unknown row type")?;
+        let node = V2Node::decode(value).map_err(|_| "invalid v2 node")?;
         let above = parent(path).and_then(|above| self.nodes.get(above));
         if node.key != path || !above.is_some_and(|above| above.dir) {
-            return Err("the key is of another place");
+            return Err("the v2 node does not match the row key, or has no parent directory");
         }
         self.insert(node);
         Ok(())
