@@ -47,7 +47,10 @@ use crate::storage::{
 use crate::watch::{History, WatchHub};
 
 /// The payload of a Raft log entry.
-#[allow(clippy::large_enum_variant, reason = "nearly all hold a command")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly all values hold a command"
+)]
 pub enum Payload {
     /// The no-op entry that a new leader appends at the start of its term.
     Blank,
@@ -490,7 +493,7 @@ impl ApplyLoop {
         let applied = *self.applied.borrow();
         if applied.is_some_and(|applied| last.index < applied.index) {
             return Err(out_of_order(format!(
-                "a snapshot up to {last:?} was given after {applied:?}"
+                "cannot install a snapshot that ends at {last:?}: {applied:?} is already applied"
             )));
         }
         let parts = prepared.parts.take();
@@ -499,7 +502,8 @@ impl ApplyLoop {
             membership,
             hash,
             content,
-        } = parts.ok_or_else(|| out_of_order("a snapshot was given twice".to_owned()))?;
+        } = parts
+            .ok_or_else(|| out_of_order("the same snapshot was installed twice".to_owned()))?;
         reach(Point::InstallBeforeReplace).await;
         self.flusher.replace(content).await?;
         reach(Point::InstallAfterReplace).await;

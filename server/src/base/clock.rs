@@ -43,10 +43,7 @@ pub fn uptime() -> Duration {
 }
 
 /// Returns the wall time since the Unix epoch. It is not monotonic.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "a simulation has a time of its own"
-)]
+#[allow(clippy::disallowed_methods, reason = "a simulation uses its own clock")]
 pub fn unix_time() -> Duration {
     let machine = || SystemTime::now().duration_since(UNIX_EPOCH);
     simulated().unwrap_or_else(|| machine().unwrap_or_default())

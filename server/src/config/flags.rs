@@ -109,7 +109,7 @@ pub(super) const OWN: &[Flag] = &[
         "0",
         Kind::Bytes,
         Honored,
-        "Memory by which history and buffers are sized. 0 means the cgroup's limit, or else the physical memory.",
+        "Memory limit used to size history and buffers. 0 means the cgroup limit, or physical memory if there is none.",
     ),
     flag(
         "value-cache-bytes",
@@ -123,7 +123,8 @@ pub(super) const OWN: &[Flag] = &[
         "false",
         Bool,
         Honored,
-        "Keep a hold until its promised time when its client disconnects, instead of releasing it.",
+        "When a client disconnects, keep its hold until the validity period already promised to it ends, instead of releasing \
+         the hold immediately.",
     ),
     flag(
         "metrics-names",

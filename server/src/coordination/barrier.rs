@@ -17,7 +17,9 @@ use crate::rpc::validate::check_unreserved;
 pub(crate) fn key(request: pb::BarrierRequest) -> Result<Bytes, RpcError> {
     check_unreserved(request.barrier.as_bytes())?;
     match request.barrier.is_empty() {
-        true => Err(RpcError::InvalidName),
+        true => Err(RpcError::InvalidField(
+            "barrier name must not be empty".into(),
+        )),
         false => Ok(request.barrier.into()),
     }
 }

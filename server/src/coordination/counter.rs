@@ -23,7 +23,7 @@ pub(crate) async fn count(
     caller: &Caller,
     request: pb::CountRequest,
 ) -> Result<pb::CountResponse, RpcError> {
-    check_segment(&request.counter)?;
+    check_segment("counter name", &request.counter)?;
     let key = counter::key(&request.counter);
     if request.add == 0 {
         coordinator.core().read_barrier().await?;

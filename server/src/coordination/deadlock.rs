@@ -40,7 +40,7 @@ async fn describe(coordinator: &Coordinator, caller: &Caller, cycle: &[Wait]) ->
         let value = read_text(coordinator, caller, &wait.key).await;
         let what = match value {
             Some(_) => format!("{:?}", format!("{:.100}", wait.name)),
-            None => "something else".to_owned(),
+            None => "a resource that you may not read".to_owned(),
         };
         let label = keys::session(wait.actor.session).into();
         let label = read_text(coordinator, caller, &label).await;

@@ -42,13 +42,13 @@ async fn record_arrival(
     caller: &Caller,
     request: pb::ArriveAtLatchRequest,
 ) -> Result<(u32, TxnResponse), RpcError> {
-    check_segment(&request.latch)?;
+    check_segment("latch name", &request.latch)?;
     let latch = Latch(&request.latch);
     let who = match request.who {
         who if who.is_empty() => format!("{:016x}", coordinator.rpc.lease_ids.draw()),
         who => who,
     };
-    check_segment(&who)?;
+    check_segment("participant name", &who)?;
     coordinator.core().read_barrier().await?;
     loop {
         let (count, created) = agreed_count(coordinator, caller, latch, request.count).await?;
@@ -68,7 +68,7 @@ pub(crate) async fn reset(
     caller: &Caller,
     name: &str,
 ) -> Result<(), RpcError> {
-    check_segment(name)?;
+    check_segment("latch name", name)?;
     let delete = txn::delete_prefix(&Latch(name).prefix());
     coordinator.rpc.write(caller, delete).await.map(drop)
 }

@@ -100,25 +100,25 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The sending half of a response stream.
 type Responses<T> = mpsc::Sender<Result<T, Status>>;
 
-/// Validates the name of a counter, a latch, a participant or a member.
-pub(crate) fn check_segment(name: &str) -> Result<(), RpcError> {
-    name::check_segment(name).map_err(|_| RpcError::InvalidSegment)
+/// Validates the name of a counter, a latch, a participant or a member. `field` describes the name in the error.
+pub(crate) fn check_segment(field: &str, name: &str) -> Result<(), RpcError> {
+    name::check_segment(name).map_err(|error| RpcError::invalid_segment(field, name, error))
 }
 
 /// Validates the name of an election, a service or a group.
 fn check_name(name: String) -> Result<String, RpcError> {
     check_unreserved(name.as_bytes())?;
-    check_directory(name)
+    check_directory("name", name)
 }
 
 /// Validates the name of a lock.
 fn check_lock(name: String) -> Result<String, RpcError> {
     check_unreserved_lock(name.as_bytes())?;
-    check_directory(name)
+    check_directory("lock name", name)
 }
 
-fn check_directory(name: String) -> Result<String, RpcError> {
-    name::check_path(&name).map_err(|_| RpcError::InvalidName)?;
+fn check_directory(field: &str, name: String) -> Result<String, RpcError> {
+    name::check_path(&name).map_err(|error| RpcError::invalid_path(field, &name, error))?;
     Ok(name)
 }
 

@@ -68,7 +68,7 @@ impl Presence {
 
     pub(crate) fn member(group: String, member: &str, value: Bytes) -> Result<Self, RpcError> {
         let group = check_name(group)?;
-        check_segment(member)?;
+        check_segment("member name", member)?;
         Ok(Self {
             key: discovery::key(&group, member).into(),
             value,

@@ -191,7 +191,9 @@ impl Peer for Service {
             kind: Some(frame::Kind::Hello(hello)),
         }) = incoming.message().await?
         else {
-            return Err(Status::invalid_argument("a stream opens with hello"));
+            return Err(Status::invalid_argument(
+                "the first frame of a peer stream must be Hello",
+            ));
         };
         let (tx, outgoing) = mpsc::channel(FRAMES_BUFFERED);
         let traffic = Traffic::with(hello.from);
@@ -216,5 +218,4 @@ pub fn serve(accept: Accept) -> PeerServer<impl Peer> {
 }
 
 /// Error message for clients that connect to the peer port.
-pub const NOT_FOR_CLIENTS: &str =
-    "this port is for members of the cluster: connect to the port for clients, 2379 by default";
+pub const NOT_FOR_CLIENTS: &str = "this is the peer port, which serves only cluster members: connect to the client port, 2379 by default";

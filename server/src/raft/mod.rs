@@ -583,7 +583,7 @@ impl Raft {
             refused: why.to_owned(),
         };
         let Some(from) = &request.from_leader else {
-            return refused("a transfer without a leader");
+            return refused("the transfer request does not name the current leader");
         };
         let request =
             TransferLeaderRequest::new(vote(from), request.to, request.last_log_id.map(log_id));
@@ -593,7 +593,9 @@ impl Raft {
             Ok(Ok(Ok(()))) => TransferResponse::default(),
             Ok(Ok(Err(e))) => refused(&format!("{e:?}")),
             Ok(Err(e)) => refused(&e.to_string()),
-            Err(_) => refused("its disk is too slow"),
+            Err(_) => {
+                refused("the target timed out handling the transfer; its disk may be too slow")
+            }
         }
     }
 

@@ -127,11 +127,11 @@ pub async fn receive(
     let leader = vote(
         &start
             .vote
-            .ok_or_else(|| invalid("a snapshot without a vote"))?,
+            .ok_or_else(|| invalid("the snapshot has no vote"))?,
     );
     let membership: log::StoredMembership = start
         .membership
-        .ok_or_else(|| invalid("a snapshot without a membership"))?;
+        .ok_or_else(|| invalid("the snapshot has no membership"))?;
     let last_log_id: Option<LogId> = start.last_log_id.map(log_id);
     let staged = store.receive(pages(rx)).await?;
     check_position(&*staged.snapshot(), start.last_log_id).inspect_err(|error| {
@@ -179,8 +179,8 @@ fn pages(rx: BoxStream<'static, Frame>) -> Pages {
                 Ok(Some((rows, (rx, seen))))
             }
             Some(frame::Kind::SnapshotEnd(end)) if end == seen.end => Ok(None),
-            Some(frame::Kind::SnapshotEnd(_)) => Err(invalid("the snapshot's checksum differs")),
-            _ => Err(invalid("an unexpected frame within a snapshot")),
+            Some(frame::Kind::SnapshotEnd(_)) => Err(invalid("snapshot checksum mismatch")),
+            _ => Err(invalid("unexpected frame in the snapshot stream")),
         }
     };
     futures_util::stream::try_unfold((rx, Seen::default()), next).boxed()
@@ -203,10 +203,10 @@ impl Seen {
         let table = match row.table {
             t if t == Table::Rev as u32 => Table::Rev,
             t if t == Table::Meta as u32 => Table::Meta,
-            _ => return Err(invalid("a snapshot row of an unknown table")),
+            _ => return Err(invalid("a snapshot row belongs to an unknown table")),
         };
         if row.key.is_empty() || row.key.len() > usize::from(u16::MAX) {
-            return Err(invalid("a snapshot row whose key is empty or too long"));
+            return Err(invalid("the key of a snapshot row is empty or too long"));
         }
         let position = Some((table, row.key.clone()));
         if position <= self.last {
@@ -296,7 +296,7 @@ mod tests {
         type Damage = fn(&mut Vec<Frame>);
         let cases: [(Damage, &str); 3] = [
             (|frames| frames.truncate(3), "stream closed"),
-            (|frames| drop(frames.remove(2)), "checksum differs"),
+            (|frames| drop(frames.remove(2)), "checksum mismatch"),
             (|frames| frames.swap(1, 2), "out of order"),
         ];
         let dir = tempfile::tempdir().unwrap();

@@ -172,7 +172,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 Some(self.apply_loop.prepare(last, staged).await?)
             }
         };
-        let prepared = prepared.ok_or_else(|| io::Error::other("a snapshot was given twice"))?;
+        let prepared =
+            prepared.ok_or_else(|| io::Error::other("the same snapshot was installed twice"))?;
         self.apply_loop.install(last, prepared).await
     }
 

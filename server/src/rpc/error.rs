@@ -1,8 +1,12 @@
-//! Maps every RPC error to its gRPC code and message. Both are API: clients match the message and retry by the code.
+//! Maps every RPC error to its gRPC code and message.
+//!
+//! The codes are API. So are etcd's messages, which etcd clients match verbatim. Baton's own messages start with `baton: ` and may
+//! be reworded, except where a comment names a part that a program matches. New clients should use [`RpcError::reason`] instead.
 
 use std::sync::Arc;
 
 use baton_proto::peer::MemberRefusal;
+use baton_recipes_core::name::NameError;
 use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
 use tonic::{Code, Status};
 
@@ -11,6 +15,9 @@ use crate::auth::PasswordError;
 use crate::core::admission::NoSpace;
 use crate::core::scan::ScanError;
 use crate::core::{MembersError, ProposeError, ReadError};
+
+/// Maximum number of characters of an invalid name that an error quotes. Clients limit the size of gRPC trailers.
+const QUOTED_CHARS_MAX: usize = 200;
 
 /// Every error that this server's RPCs return.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,18 +40,15 @@ pub enum RpcError {
     MalformedFencingToken,
     MalformedRequestId,
     RetryReadsHistory,
-    TtlTooShort,
-    VisibilityTimeoutTooShort,
+    /// A field's value breaks a rule. The text names the field, the value and the rule.
+    InvalidField(Arc<str>),
     HistoryTooLong,
     MissingHoldTarget,
     NoElection,
     InvalidName,
     ReservedName(Arc<str>),
-    InvalidQueue,
     InvalidPriority,
     InvalidPrefix,
-    InvalidSemaphore,
-    InvalidSegment,
     InvalidLimit,
     NoAddress,
     InapplicableOption,
@@ -191,6 +195,28 @@ pub enum RpcError {
 }
 
 impl RpcError {
+    /// Returns the error for a `name` that is not a valid key segment. `field` describes the name, such as "queue name".
+    pub(crate) fn invalid_segment(field: &str, name: &str, error: NameError) -> Self {
+        Self::invalid_name(field, name, error, "contain")
+    }
+
+    /// Like [`invalid_segment`](Self::invalid_segment), for a name that may contain slashes except at its end.
+    pub(crate) fn invalid_path(field: &str, name: &str, error: NameError) -> Self {
+        Self::invalid_name(field, name, error, "end with")
+    }
+
+    fn invalid_name(field: &str, name: &str, error: NameError, verb: &str) -> Self {
+        let why = match error {
+            NameError::Empty => format!("{field} must not be empty"),
+            NameError::Slash => {
+                let quoted: String = name.chars().take(QUOTED_CHARS_MAX).collect();
+                let more = if quoted.len() < name.len() { "..." } else { "" };
+                format!("{field} {quoted:?}{more} must not {verb} \"/\"")
+            }
+        };
+        Self::InvalidField(why.into())
+    }
+
     /// Returns the gRPC code and message. A message that depends on the request is returned in its short form.
     pub fn wire(&self) -> (Code, &'static str) {
         use Code::{
@@ -224,79 +250,59 @@ impl RpcError {
             Self::LeaderNotProvided => (Unknown, "\"leader\" field must be provided"),
             Self::MalformedFencingToken => (
                 InvalidArgument,
-                "baton: the metadata baton-fencing-token is not a positive decimal number; \
-                 give the token of the Lock response, or leave it out",
+                "baton: baton-fencing-token metadata must be a positive decimal integer: send the token from the Lock response, \
+                 or omit it",
             ),
             Self::MalformedRequestId => (
                 InvalidArgument,
-                "baton: the metadata baton-request-id has from 1 to 64 bytes, such as a UUID",
+                "baton: baton-request-id metadata must be 1 to 64 bytes long, such as a UUID",
             ),
             Self::RetryReadsHistory => (
                 InvalidArgument,
-                "baton: a transaction with a baton-request-id cannot read older revisions: read them by another request",
-            ),
-            Self::TtlTooShort => (
-                InvalidArgument,
-                "baton: this ttl_ms is shorter than three heartbeats of the leader (--heartbeat-interval): one late renewal would \
-                 end the hold",
-            ),
-            Self::VisibilityTimeoutTooShort => (
-                InvalidArgument,
-                "baton: this time_limit_ms is shorter than three heartbeats of the leader (--heartbeat-interval): the jobs could be \
-                 free again before anybody can extend it",
+                "baton: a transaction with a baton-request-id cannot read past revisions: read them in a separate request",
             ),
             Self::HistoryTooLong => (
                 InvalidArgument,
-                "baton: at most 100000 holds are remembered",
+                "baton: `count` is too large: the hold history retains at most 100000 holds",
             ),
             Self::MissingHoldTarget => (
                 InvalidArgument,
-                "baton: say what to hold: name a `lock`, `semaphore`, `election`, `queue`, `service`, `group` or `once`",
+                "baton: the request names no resource: set one of `lock`, `semaphore`, `election`, `queue`, `service`, `group` \
+                 or `once`",
             ),
             Self::NoElection => (
                 InvalidArgument,
-                "baton: name an `election`: only a leadership can be handed over",
+                "baton: `election` is required: only leadership can be handed over",
             ),
             Self::InvalidName => (
                 InvalidArgument,
-                "baton: a name is missing, or ends with a slash",
+                "baton: the name must not be empty or end with \"/\"",
             ),
             Self::ReservedName(_) => (
                 InvalidArgument,
                 "baton: names under baton.recipes/ are reserved",
             ),
-            Self::InvalidQueue => (
-                InvalidArgument,
-                "baton: the name of the queue is missing, or has a slash in it",
-            ),
             Self::InvalidPriority => (
                 InvalidArgument,
-                "baton: a priority is a number from 0 to 65535",
+                "baton: `priority` must be between 0 and 65535",
             ),
             Self::InvalidPrefix => (
                 InvalidArgument,
-                "baton: the prefix of a guard has from 1 to 4096 bytes, and so has the name of its lock",
-            ),
-            Self::InvalidSemaphore => (
-                InvalidArgument,
-                "baton: the name of the semaphore is missing, or has a slash in it",
-            ),
-            Self::InvalidSegment => (
-                InvalidArgument,
-                "baton: a name is missing, or has a slash in it",
+                "baton: the `prefix` and the `lock` of a write guard must each be 1 to 4096 bytes long",
             ),
             Self::InvalidLimit => (
                 InvalidArgument,
-                "baton: a semaphore without permits would let nobody in: give it one or more",
+                "baton: the `limit` of a semaphore must be at least 1",
             ),
             Self::NoAddress => (
                 InvalidArgument,
-                "baton: an instance needs an address, such as 10.0.0.7:8080",
+                "baton: `instance.address` is required: use an address such as 10.0.0.7:8080",
             ),
             Self::InapplicableOption => (
                 InvalidArgument,
-                "baton: `read` and `also` are for locks, `permits` and `limit` for semaphores, `priority` is for elections, \
-                 `instance` for services and `member` for groups, which have no `time_limit_ms`",
+                "baton: an option does not apply to this kind of resource: `read` and `also` apply only to locks, `permits` and \
+                 `limit` to semaphores, `priority` to elections, `attempts` to queues, `instance` to services, and `member` to \
+                 groups; `time_limit_ms` does not apply to services or groups",
             ),
             Self::TooLargeToWatch => (
                 FailedPrecondition,
@@ -305,15 +311,15 @@ impl RpcError {
             ),
             Self::FollowLimitExceeded => (
                 InvalidArgument,
-                "baton: more than 1000 keys or 1 MiB are under this prefix; use a watch",
+                "baton: the prefix has more than 1000 keys or 1 MiB of data, which is too much to follow: use a watch",
             ),
             Self::InvalidGroup => (
                 InvalidArgument,
-                "baton: the name of a group has no slash in it",
+                "baton: the `group` of a job must not be empty or contain \"/\"",
             ),
             Self::DelayInGroup => (
                 InvalidArgument,
-                "baton: a job of a group begins when the one before it is done: leave out the group or the delay",
+                "baton: a job cannot have both a group and a delay, because a group's jobs run in order: omit one of the two",
             ),
             Self::InvalidRate(_) => (InvalidArgument, "baton: invalid rate limiter request"),
             Self::InvalidTask(_) => (InvalidArgument, "baton: invalid task name"),
@@ -354,33 +360,35 @@ impl RpcError {
             Self::ElectionExpired => (Unknown, "election: session is expired"),
             Self::ElectionNotLeader => (Unknown, "election: not leader"),
             Self::ElectionNoLeader => (Unknown, "election: no leader"),
-            Self::AlreadyHeld => (Aborted, "baton: somebody else holds it"),
-            Self::NoAvailableJob => (Aborted, "baton: no job is free"),
+            Self::AlreadyHeld => (Aborted, "baton: the resource is held by another client"),
+            Self::NoAvailableJob => (Aborted, "baton: no job is available"),
             Self::SupersededByRetry => (
                 Aborted,
-                "baton: this request was sent again, and is answered there",
+                "baton: this call was superseded by a retry of the same request, which receives the response",
             ),
+            // `batonctl queue extend` matches "fencing token".
             Self::JobNotHeld => (
                 FailedPrecondition,
-                "baton: nobody holds this job with this fencing token: it was acknowledged, or is free again, or somebody \
-                 else has it",
+                "baton: the job is not claimed with this fencing token: it was acknowledged, returned to the queue or claimed \
+                 by another worker",
             ),
             Self::NotHeld(_) => (
                 FailedPrecondition,
-                "baton: a guard asks for a lock that this request does not hold",
+                "baton: a write guard requires a lock that this request does not hold",
             ),
             Self::GuardLocksOut => (
                 FailedPrecondition,
-                "baton: nobody could obtain the lock of this guard any more: its own keys, which begin with its name and a slash, \
-                 would need it. Give the lock another name, such as locks/NAME",
+                "baton: the write guard would prevent any client from acquiring its lock, because writing the lock's own keys \
+                 (NAME/...) would require the lock. Choose another lock name, such as locks/NAME",
             ),
+            // The chaos tests match "baton-request-id".
             Self::RetryDiffers => (
                 FailedPrecondition,
-                "baton: another request had this baton-request-id: give each request its own",
+                "baton: this baton-request-id was already used for a different request: give each request a unique ID",
             ),
             Self::AnswerTooLong => (
                 AlreadyExists,
-                "baton: this request took effect when it was first sent; its answer was too long to be remembered",
+                "baton: this request was already applied, but its response was too large to keep for deduplication",
             ),
             Self::InvalidQueueRequest(_) => (InvalidArgument, "baton: invalid request"),
             Self::JobNotFound => (
@@ -388,10 +396,14 @@ impl RpcError {
                 "baton: job not found: it was acknowledged, cancelled or never pushed",
             ),
             Self::InvalidQueueKeys(_) => (FailedPrecondition, "baton: cannot read the queue"),
-            Self::PartlyApplied(_) => (Unknown, "baton: the call was applied only in part"),
-            Self::GuardNotFound => (NotFound, "baton: there is no guard for this prefix"),
+            Self::PartlyApplied(_) => (Unknown, "baton: the call was only partially applied"),
+            Self::GuardNotFound => (
+                NotFound,
+                "baton: no write guard is set on exactly this prefix",
+            ),
             Self::InvalidQuota(_) => (InvalidArgument, "baton: invalid quota"),
             Self::InvalidSchedule(_) => (InvalidArgument, "baton: invalid schedule"),
+            // `baton-client` matches these two as prefixes.
             Self::QuotaExceeded(_) => (ResourceExhausted, "baton: quota exceeded"),
             Self::RateLimited(_) => (ResourceExhausted, "baton: rate limit exceeded"),
             Self::QuotaNotFound => (
@@ -401,41 +413,47 @@ impl RpcError {
             Self::TooManyQuotas => (FailedPrecondition, "baton: too many quotas"),
             Self::AlreadyInWaitQueue => (
                 FailedPrecondition,
-                "baton: this session already holds one of these locks, or waits for it",
+                "baton: this session already holds or is waiting for one of these locks",
             ),
-            Self::Deadlock(_) => (Aborted, "baton: this session would wait for itself"),
+            Self::Deadlock(_) => (Aborted, "baton: deadlock detected"),
             Self::NotAnInteger => (
                 FailedPrecondition,
-                "baton: somebody else wrote this key, and no number",
+                "baton: the key of this counter or latch holds a non-integer value: another client has overwritten it",
             ),
-            Self::CounterOverflow => (OutOfRange, "baton: this would make the counter overflow"),
+            Self::CounterOverflow => (
+                OutOfRange,
+                "baton: the addition would overflow the counter, which is a signed 64-bit integer",
+            ),
             Self::LatchCountMismatch => (
                 FailedPrecondition,
-                "baton: nobody has said to how many this latch counts, or it was another number: give all the same, or reset it",
+                "baton: the latch's count is not set, or differs from the requested count: pass the same count in every call, \
+                 or reset the latch",
             ),
             Self::TooManyPermits => (
                 FailedPrecondition,
-                "baton: the semaphore has fewer permits than that: ask for fewer, or raise its limit",
+                "baton: `permits` exceeds the semaphore's limit: request fewer permits, or raise the limit",
             ),
             Self::InvalidStoredLimit => (
                 FailedPrecondition,
-                "baton: the stored limit of the semaphore is no number: set it anew",
+                "baton: the semaphore's stored limit is not a valid number: set the limit again",
             ),
             Self::TokenNotFound => (
                 FailedPrecondition,
-                "baton: nobody has this fencing token any more",
+                "baton: no holder or waiter has this fencing token",
             ),
             Self::StaleLeaderToken => (FailedPrecondition, "election: not leader"),
             Self::NoSuccessor => (
                 FailedPrecondition,
-                "baton: there is no such candidate with a priority, or others stand in line before it",
+                "baton: cannot hand over leadership: the successor must be a candidate that campaigns with a priority, and no \
+                 candidate without a priority may be waiting",
             ),
             Self::PartlyPushed(code, _) => (*code, "baton: push incomplete"),
             Self::QueueStepsUnsupported => (
                 Unimplemented,
                 "baton: `client_renews` and `abandon` are unavailable until all members are upgraded",
             ),
-            Self::InvalidSessionRequest(_)
+            Self::InvalidField(_)
+            | Self::InvalidSessionRequest(_)
             | Self::InvalidShardRequest(_)
             | Self::InvalidListRequest(_) => (InvalidArgument, "baton: invalid request"),
             Self::NotFound(_) => (NotFound, "baton: not found"),
@@ -457,9 +475,10 @@ impl RpcError {
                 "baton: permission denied: a session needs read and write permission on the key baton.recipes/sessions, which \
                  `batonctl role grant-recipe` grants",
             ),
+            // `baton-recipes` matches the prefix "baton: the queue has no room".
             Self::QueueFull => (
                 ResourceExhausted,
-                "baton: the queue has no room for this: the push would exceed the capacity in the queue's policy or in the request",
+                "baton: the queue has no room: the push would exceed the capacity set in the queue's policy or in the request",
             ),
             Self::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
             Self::NotForLearner => (
@@ -527,12 +546,12 @@ impl RpcError {
             ),
             Self::BackupFailed => (
                 Internal,
-                "baton: the state cannot be read for a backup; see the member's log",
+                "baton: cannot read the state store for a backup; see the member's log",
             ),
             Self::MembersTooOld => (
                 FailedPrecondition,
-                "baton: a member of the cluster has not started yet, or is of a release that does not know this; \
-                 start and upgrade all members first",
+                "baton: the cluster's feature level is too low for this request: a member has not started yet or runs an older \
+                 release. Start and upgrade all members first",
             ),
             Self::ClusterVersionUnknown => (
                 FailedPrecondition,
@@ -540,8 +559,8 @@ impl RpcError {
             ),
             Self::DowngradeNotEnabled => (
                 Unimplemented,
-                "baton: a downgrade needs no preparation: restart the members one at a time with the older release. A \
-                 member that does not know everything in its data exits and says so",
+                "baton: a downgrade needs no preparation: restart the members one at a time with the older release. A member \
+                 exits with an error if its data uses features that the older release does not support",
             ),
             Self::InvalidAuthToken => (Unauthenticated, "etcdserver: invalid auth token"),
             Self::AuthFailed => (
@@ -626,7 +645,8 @@ impl From<RpcError> for Status {
             RpcError::InvalidRate(why) | RpcError::InvalidSessionRequest(why) => {
                 Self::new(code, format!("{text}: {why}"))
             }
-            RpcError::InvalidShardRequest(why)
+            RpcError::InvalidField(why)
+            | RpcError::InvalidShardRequest(why)
             | RpcError::InvalidListRequest(why)
             | RpcError::NotFound(why) => Self::new(code, format!("{text}: {why}")),
             RpcError::ShardGroupNotFound(name) => Self::new(

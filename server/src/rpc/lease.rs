@@ -88,16 +88,28 @@ impl Context {
         self.write(caller, request).await
     }
 
+    /// Rejects a TTL or a visibility timeout that is below the minimum. `field` is its name in the request.
+    pub(crate) fn check_hold_ttl(&self, field: &str, ttl_ms: u32) -> Result<(), RpcError> {
+        let min = self.limits.min_hold_ttl;
+        if Duration::from_millis(ttl_ms.into()) >= min {
+            return Ok(());
+        }
+        let why = format!(
+            "`{field}` is {ttl_ms}, but the minimum is {}: three heartbeats of the leader (--heartbeat-interval). With less, \
+             one late renewal would end the hold or claim",
+            min.as_millis()
+        );
+        Err(RpcError::InvalidField(why.into()))
+    }
+
     /// Grants a lease that this member will renew. Returns its ID and TTL.
     pub(crate) async fn grant_for_hold(
         &self,
         caller: &Caller,
         ttl_ms: u32,
     ) -> Result<(i64, Duration), RpcError> {
+        self.check_hold_ttl("ttl_ms", ttl_ms)?;
         let ttl = Duration::from_millis(ttl_ms.into());
-        if ttl < self.limits.min_hold_ttl {
-            return Err(RpcError::TtlTooShort);
-        }
         let seconds = i64::from(ttl_ms.div_ceil(1000));
         if !ttl_ms.is_multiple_of(1000) || seconds < self.limits.min_lease_ttl {
             let id = self.lease_ids.draw();

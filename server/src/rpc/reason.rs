@@ -28,18 +28,14 @@ impl RpcError {
             | Self::MalformedFencingToken
             | Self::MalformedRequestId
             | Self::RetryReadsHistory
-            | Self::TtlTooShort
-            | Self::VisibilityTimeoutTooShort
+            | Self::InvalidField(_)
             | Self::HistoryTooLong
             | Self::MissingHoldTarget
             | Self::NoElection
             | Self::InvalidName
             | Self::ReservedName(_)
-            | Self::InvalidQueue
             | Self::InvalidPriority
             | Self::InvalidPrefix
-            | Self::InvalidSemaphore
-            | Self::InvalidSegment
             | Self::InvalidLimit
             | Self::NoAddress
             | Self::InapplicableOption

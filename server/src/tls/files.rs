@@ -104,7 +104,12 @@ pub(super) struct Revoked(BTreeSet<Vec<u8>>);
 impl Revoked {
     /// Reads any number of CRLs in PEM, or a single one in DER.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let unusable = || format!("{} is not a revocation list", path.display());
+        let unusable = || {
+            format!(
+                "{} is not a valid certificate revocation list",
+                path.display()
+            )
+        };
         let bytes = read(path)?;
         let lists: Result<Vec<_>, _> =
             CertificateRevocationListDer::pem_slice_iter(&bytes).collect();

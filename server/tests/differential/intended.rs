@@ -8,7 +8,7 @@ use crate::request::{Outcome, Request, Response};
 
 /// An expected difference between responses.
 pub struct Difference {
-    /// What differs.
+    /// Description of the difference.
     pub what: &'static str,
     /// The reason for Baton's behaviour.
     pub why: &'static str,

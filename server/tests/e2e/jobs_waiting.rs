@@ -115,7 +115,7 @@ async fn a_retry_supersedes_a_waiting_take() {
     };
     let ((status, refused), (_, taken)) = tokio::join!(first, second);
     let text = refused["message"].as_str();
-    let is_superseded = text.is_some_and(|text| text.contains("sent again"));
+    let is_superseded = text.is_some_and(|text| text.contains("superseded by a retry"));
     assert!(status == 409 && is_superseded, "{status} {refused}");
     assert_eq!(taken["jobs"][0]["text"], "hello");
     let stats = post_ok(&fixture, "/v1/queue/stats", json!({"queue": "mails"})).await;

@@ -436,7 +436,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<Self::WaitAtLatchStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
         let request = request.into_inner();
-        check_segment(&request.latch)?;
+        check_segment("latch name", &request.latch)?;
         Ok(spawn_stream!(end, |responses| latch::wait(
             &coordinator,
             &caller,

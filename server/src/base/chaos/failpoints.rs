@@ -156,7 +156,7 @@ pub fn simulate(decide: Option<Rc<dyn Fn(Point) -> Duration>>) {
 /// Hits a failpoint in synchronous code and runs its action. A stall blocks the thread.
 #[allow(
     clippy::disallowed_methods,
-    reason = "stopping the thread is what was asked for"
+    reason = "the failpoint deliberately blocks the thread"
 )]
 pub fn point(point: Point) {
     let (simulated, stall) = record_hit(point);
@@ -199,7 +199,7 @@ fn record_hit(point: Point) -> (bool, Duration) {
 /// Returns an `Instant` that follows the wall clock: the instant of the first call plus the wall time elapsed since.
 #[allow(
     clippy::disallowed_methods,
-    reason = "what a planted bug takes for the right clock"
+    reason = "a mutant deliberately reads the wrong clock"
 )]
 pub fn by_wall_clock() -> Instant {
     static STARTED: OnceLock<(Instant, SystemTime)> = OnceLock::new();

@@ -10,14 +10,14 @@ pub(in crate::config) const CORRUPTION: &[Flag] = &[
         "true",
         Bool,
         Honored,
-        "While leading, compare the members continuously and resynchronize any that has diverged.",
+        "On the leader, continuously compare the members' state and resynchronize any member that has diverged.",
     ),
     flag(
         "corrupt-check-time",
         "0s",
         Duration,
         Honored,
-        "Interval between full comparisons, which then also cover cached values. 0 means 10m, on disk only.",
+        "Interval between full comparisons of member data, including cached values. 0 compares only on-disk data, every 10m.",
     ),
     flag(
         "compact-hash-check-enabled",

@@ -53,7 +53,8 @@ of! { line_request release_request ask_to_release_request proclaim_request check
 
 /// Validates the name of a semaphore and returns its directory.
 pub(crate) fn semaphore_directory(name: &str) -> Result<String, RpcError> {
-    check_segment(name).map_err(|_| RpcError::InvalidSemaphore)?;
+    check_segment(name)
+        .map_err(|error| RpcError::invalid_segment("semaphore name", name, error))?;
     Ok(keys::semaphore(name))
 }
 

@@ -120,11 +120,11 @@ fn deadlock(resources: &[pb::Resource], clients: usize) -> Option<pb::Problem> {
     let names: Vec<_> = resources.iter().map(describe).collect();
     let message = match clients {
         1 => format!(
-            "deadlock: a client waits for itself at {}",
+            "deadlock: a client waits for itself on {}",
             names.join(", ")
         ),
         _ => format!(
-            "deadlock: {clients} clients wait for each other at {}",
+            "deadlock: {clients} clients wait for each other on {}",
             names.join(", ")
         ),
     };

@@ -18,7 +18,8 @@ pub(crate) struct Queue {
 
 impl Queue {
     pub(crate) fn new(name: String) -> Result<Self, RpcError> {
-        let keys = Keys::new(&name).map_err(|_| RpcError::InvalidQueue)?;
+        let keys = Keys::new(&name)
+            .map_err(|error| RpcError::invalid_segment("queue name", &name, error))?;
         Ok(Self { keys })
     }
 

@@ -186,10 +186,8 @@ impl Queue {
         };
         loop {
             let granted = ttl_ms()?;
-            let session = match Session::open(coordinator, caller, 0, granted).await {
-                Err(RpcError::TtlTooShort) => return Err(RpcError::VisibilityTimeoutTooShort),
-                session => session?,
-            };
+            coordinator.rpc.check_hold_ttl("time_limit_ms", granted)?;
+            let session = Session::open(coordinator, caller, 0, granted).await?;
             // A lagging member has caught up with the policy by now.
             if granted == ttl_ms()? {
                 return Ok(session);

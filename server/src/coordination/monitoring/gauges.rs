@@ -162,7 +162,7 @@ fn write_problems(text: &mut Text, problems: &[pb::Problem]) {
     text.family(
         name,
         "gauge",
-        "Problems in the overview, by kind, without notices.",
+        "Problems listed in the overview, by kind, excluding notices.",
     );
     for kind in PROBLEMS {
         let problems = problems.iter().filter(|it| it.kind() == kind);

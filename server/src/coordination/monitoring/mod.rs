@@ -94,7 +94,8 @@ impl Coordinator {
         caller: &Caller,
         request: pb::GetQueueActivityRequest,
     ) -> Result<pb::QueueActivity, RpcError> {
-        let keys = Keys::new(&request.queue).map_err(|_| RpcError::InvalidQueue)?;
+        let keys = Keys::new(&request.queue)
+            .map_err(|error| RpcError::invalid_segment("queue name", &request.queue, error))?;
         let core = self.core();
         core.read_barrier().await?;
         core.recheck_credentials(caller)?;

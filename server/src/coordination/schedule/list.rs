@@ -83,8 +83,9 @@ async fn page(
         response: pb::ListSchedulesResponse::default(),
     };
     if !request.queue.is_empty() {
-        let prefix =
-            specs(&job_queue::Keys::new(&request.queue).map_err(|_| RpcError::InvalidQueue)?);
+        let keys = job_queue::Keys::new(&request.queue)
+            .map_err(|error| RpcError::invalid_segment("queue name", &request.queue, error))?;
+        let prefix = specs(&keys);
         page.may_read(txn::prefix(&prefix))?;
         page.fill(&prefix).await?;
         return Ok(page.response);

@@ -244,7 +244,7 @@ impl Scheduler<'_> {
             .or_insert_with(|| capacity.saturating_sub(state.queue_len(&keys.queue)));
         *room = room
             .checked_sub(1)
-            .ok_or_else(|| format!("queue {name:?} is full: its capacity is {capacity} jobs"))?;
+            .ok_or_else(|| format!("queue {name:?} is full (capacity: {capacity})"))?;
         Ok(())
     }
 
@@ -269,7 +269,7 @@ impl Scheduler<'_> {
             tracing::warn!(
                 key,
                 problem,
-                "a schedule cannot run; `batonctl schedule list` shows all that are affected"
+                "a schedule cannot run; `batonctl schedule list` shows all affected schedules"
             );
         }
     }

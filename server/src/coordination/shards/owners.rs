@@ -28,7 +28,7 @@ pub(crate) async fn find(
         Of::Shard(shard) => return Err(RpcError::ShardNotFound(shard.into())),
         Of::Key(_) if config.count == 0 => {
             return Err(invalid(
-                "`key` needs counted shards, but the group's are named; set `shard`",
+                "`key` requires a group with a shard count, but this group has named shards; set `shard` instead",
             ));
         }
         Of::Key(key) => shards::shard_of(key.as_bytes(), config.count).to_string(),

@@ -400,7 +400,7 @@ fn known_members(
 }
 
 /// Saves the member list whenever it changes.
-#[allow(clippy::disallowed_methods, reason = "the disk may take its time")]
+#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
 async fn save_members(data_dir: Arc<DataDir>, core: Core) {
     let mut members = core.peer_urls();
     loop {

@@ -370,7 +370,7 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "baton_shard_revocations_total",
-        "Ownerships that this member has revoked as the leader, after their drain timeout.",
+        "Shard ownerships that this member has revoked as the leader after their drain timeout.",
     ),
     ("baton_lock_granted_total", "Locks granted to lock calls."),
     (

@@ -1,7 +1,5 @@
 //! The SetQueuePolicy, PauseQueue and ResumeQueue RPCs.
 
-use std::time::Duration;
-
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
@@ -25,11 +23,8 @@ pub(crate) async fn set_policy(
             "the request changes nothing: put the settings in `policy`, or pass `unset` or `reset`";
         return Err(RpcError::InvalidQueueRequest(why.into()));
     }
-    let time_limit = changes
-        .time_limit_ms
-        .map(|ms| Duration::from_millis(ms.into()));
-    if time_limit.is_some_and(|limit| limit < coordinator.rpc.limits.min_hold_ttl) {
-        return Err(RpcError::VisibilityTimeoutTooShort);
+    if let Some(limit) = changes.time_limit_ms {
+        coordinator.rpc.check_hold_ttl("time_limit_ms", limit)?;
     }
     let change = async {
         queue.authorize(coordinator, caller)?;

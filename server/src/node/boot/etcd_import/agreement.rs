@@ -162,9 +162,11 @@ fn differs(own: &Imported<'_>, id: u64, theirs: Option<Migration>) -> ImportErro
     let how = match theirs.map(|theirs| theirs.revision) {
         None => "runs a cluster that did not start from this member's state".to_owned(),
         Some(theirs) if theirs == revision => format!(
-            "is at the same revision, {revision}, but has other keys, leases, users, members or compactions"
+            "is at the same revision, {revision}, but has different keys, leases, users, members or compactions"
         ),
-        Some(theirs) => format!("is at revision {theirs}, and this member at {revision}"),
+        Some(theirs) => {
+            format!("is at revision {theirs}, but this member is at revision {revision}")
+        }
     };
     ImportError::Differs(format!("member {id:x} at {urls} {how}"))
 }
