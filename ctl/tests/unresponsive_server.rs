@@ -187,7 +187,7 @@ async fn the_error_for_a_wrong_port_or_scheme_names_the_right_one() {
         tool.run(&members, &line, ""),
         tool.run(&encrypted, &line, "")
     );
-    assert!(peer.err.contains("the port for clients"), "{peer}");
+    assert!(peer.err.contains("connect to the client port"), "{peer}");
     assert!(output.err.contains("does not speak TLS"), "{output}");
     assert!(output.err.contains("http://HOST:PORT"), "{output}");
 }

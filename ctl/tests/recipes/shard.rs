@@ -175,7 +175,7 @@ async fn mistakes_are_explained() {
         ("set g --count=0", 128, "at least one shard"),
         ("set g --names=a,a", 128, "more than once"),
         ("set a/b --count=1", 128, "\"a/b\" must not"),
-        ("owner g k", 1, "needs counted shards"),
+        ("owner g k", 1, "requires a group with a shard count"),
         ("owner g --shard=us", 1, "has no shard \"us\""),
         ("owner g --shard=eu", 1, "has no owner at present"),
     ] {

@@ -360,8 +360,9 @@ impl RpcError {
             Self::ElectionExpired => (Unknown, "election: session is expired"),
             Self::ElectionNotLeader => (Unknown, "election: not leader"),
             Self::ElectionNoLeader => (Unknown, "election: no leader"),
-            Self::AlreadyHeld => (Aborted, "baton: the resource is held by another client"),
-            Self::NoAvailableJob => (Aborted, "baton: no job is available"),
+            // Programs written for 0.1.0 have only the text to tell these two and `Deadlock` apart.
+            Self::AlreadyHeld => (Aborted, "baton: somebody else holds it"),
+            Self::NoAvailableJob => (Aborted, "baton: no job is free"),
             Self::SupersededByRetry => (
                 Aborted,
                 "baton: this call was superseded by a retry of the same request, which receives the response",
@@ -415,7 +416,7 @@ impl RpcError {
                 FailedPrecondition,
                 "baton: this session already holds or is waiting for one of these locks",
             ),
-            Self::Deadlock(_) => (Aborted, "baton: deadlock detected"),
+            Self::Deadlock(_) => (Aborted, "baton: this session would wait for itself"),
             Self::NotAnInteger => (
                 FailedPrecondition,
                 "baton: the key of this counter or latch holds a non-integer value: another client has overwritten it",

@@ -214,7 +214,7 @@ async fn a_waiter_receives_its_position_at_any_member() {
         ..job_of("empty")
     };
     let error = Call::of(fixture.client(), at_once).await.next().await;
-    assert_eq!(error.unwrap_err().message(), "baton: no job is available");
+    assert_eq!(error.unwrap_err().message(), "baton: no job is free");
 }
 
 #[tokio::test]
@@ -381,7 +381,7 @@ async fn a_hung_holder_loses_the_lock_at_its_time_limit() {
     let mut next = Call::of(client, lock("job")).await;
     let token = next.eventually_held().await.fencing_token;
     assert!(token > held.fencing_token);
-    assert_eq!(hung.lost().await, "the hold has reached its time limit");
+    assert_eq!(hung.lost().await, "its time limit is over");
     let instance = HoldRequest {
         time_limit_ms: 300,
         ..group_member("workers", "one")

@@ -338,7 +338,7 @@ async fn the_loss_of_a_job_tells_whether_the_job_is_still_in_the_queue() {
         assert_eq!(lost.code(), code, "{outcome}");
         assert_eq!(
             lost.reason,
-            "the job was acknowledged, or another client ended the claim"
+            "the job was acknowledged, or somebody took it away"
         );
         assert_eq!(loss_of(client, &resume).await, code, "{outcome}");
     }

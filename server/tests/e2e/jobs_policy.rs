@@ -49,7 +49,7 @@ async fn the_stored_visibility_timeout_ends_a_hold() {
     push(&fixture.cluster.members[0], &["a"]).await;
     let mut worker = Call::of(fixture.client(), job("q")).await;
     worker.response().await.expect("a job");
-    assert_eq!(worker.lost().await, "the hold has reached its time limit");
+    assert_eq!(worker.lost().await, "its time limit is over");
 }
 
 #[tokio::test]

@@ -349,7 +349,7 @@ async fn a_deadlock_through_nested_lock_names_is_rejected() {
     let _waits = lock(client, "p", first);
     until_queue_is(client, "p", &[second, first]).await;
     let (_, text) = code_and_message(lock(client, "q", second).response().await);
-    assert!(text.contains("deadlock detected"), "{text}");
+    assert!(text.contains("would wait for itself"), "{text}");
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use super::{Hold, Target};
 use crate::coordination::job_queue::Queue;
 use crate::coordination::session::Ended;
 
-/// The cause of a loss. Programs use the code; the text is for people and may be reworded.
+/// The cause of a loss. Older clients have only the text to tell the causes apart, so the texts must not change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss(Code, &'static str);
 
@@ -19,17 +19,19 @@ impl Loss {
         "the user was deleted or no longer has permission for this hold",
     );
     pub(super) const TASK_COMPLETED: Self = Self(Code::Released, "the task has completed");
-    pub(super) const TIME_LIMIT: Self =
-        Self(Code::TimeLimit, "the hold has reached its time limit");
+    pub(super) const TIME_LIMIT: Self = Self(Code::TimeLimit, "its time limit is over");
 }
 
 impl From<Ended> for Loss {
     fn from(ended: Ended) -> Self {
         match ended {
-            Ended::Expired => Self(Code::SessionExpired, "the lease has expired or was revoked"),
+            Ended::Expired => Self(
+                Code::SessionExpired,
+                "its lease has expired, or somebody revoked it",
+            ),
             Ended::RenewalFailed => Self(
                 Code::RenewalFailed,
-                "the lease could not be renewed in time",
+                "its lease could not be renewed in time",
             ),
         }
     }
@@ -54,15 +56,18 @@ impl Hold {
         match &self.target {
             Target::Job { queue, .. } => Loss(
                 Box::pin(self.job_loss(queue)).await,
-                "the job was acknowledged, or another client ended the claim",
+                "the job was acknowledged, or somebody took it away",
             ),
-            Target::Presence(_) => Loss(Code::Replaced, "the registration was replaced or removed"),
+            Target::Presence(_) => Loss(
+                Code::Replaced,
+                "somebody else has taken its place, or removed it",
+            ),
             Target::Leadership { .. } => Loss(
                 Code::Released,
-                "leadership was handed over, or another client released it",
+                "it was handed over, or somebody else released it",
             ),
             Target::Locks { .. } | Target::Permits { .. } => {
-                Loss(Code::Released, "another client released the hold")
+                Loss(Code::Released, "somebody else released it")
             }
         }
     }

@@ -201,7 +201,7 @@ async fn a_cycle_with_another_kind_of_client_is_found_by_whichever_closes_it() {
         .response()
         .await
         .expect_err("a deadlock");
-    assert!(refused.message().contains("deadlock detected"), "{refused}");
+    assert!(refused.message().contains("wait for itself"), "{refused}");
     until_queue_len(client, "a", 1).await;
     let mut by_hold = Call::of(
         client,
