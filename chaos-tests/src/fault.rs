@@ -164,7 +164,7 @@ macro_rules! faults {
             pub fn not_simulated(&self) -> &'static str {
                 match self {
                     $($(Self::$name { .. } => $why,)?)*
-                    _ => "the simulation does not know it",
+                    _ => "not implemented in simulation",
                 }
             }
         }
@@ -220,7 +220,7 @@ faults! {
     /// Blocks inbound connections to the target's peer address. Its outbound connections keep working.
     AnswersNobody { target: Target } in Cut {
         real(20, 3, 800..=5000) |c| { target: minority_target(c) }
-        not_simulated("a simulated link is cut for all its connections")
+        not_simulated("a simulated partition affects all connections of a link")
     }
     /// Cuts the link between the target and one other member.
     CutLink { target: Target } in Cut {
@@ -271,7 +271,7 @@ faults! {
         ms: u64,
     } in Link {
         real(20, 3, 1500..=5000) |c| { ms: c.random_range(40..150) }
-        not_simulated("TCP hides it; see messages")
+        not_simulated("TCP masks this fault; use the `messages` fault")
     }
     /// Drops peer packets.
     Loss {
@@ -287,7 +287,7 @@ faults! {
         percent: u32,
     } in Link {
         real(20, 3, 1500..=5000) |c| { percent: c.random_range(10..60) }
-        not_simulated("TCP hides it; see messages")
+        not_simulated("TCP masks this fault; use the `messages` fault")
     }
     /// Limits the target's bandwidth.
     SlowLink {
@@ -340,7 +340,7 @@ faults! {
         percent: u32,
     } in Resource {
         real(15, 3, 1500..=4000) |c| { target: minority_target(c), percent: c.random_range(1..8) }
-        not_simulated("the simulation has no such limits")
+        not_simulated("the simulation has no resource limits")
     }
     /// Limits the target's memory to slightly more than it uses.
     Memory {
@@ -349,7 +349,7 @@ faults! {
         spare_mib: u64,
     } in Resource {
         real(10, 1, 1500..=4000) |c| { target: minority_target(c), spare_mib: c.random_range(1..32) }
-        not_simulated("the simulation has no such limits")
+        not_simulated("the simulation has no resource limits")
     }
     /// Limits the target's file descriptors to slightly more than it uses.
     Descriptors {
@@ -358,7 +358,7 @@ faults! {
         spare: u64,
     } in Resource {
         real(10, 1, 1500..=4000) |c| { target: minority_target(c), spare: c.random_range(0..8) }
-        not_simulated("the simulation has no such limits")
+        not_simulated("the simulation has no resource limits")
     }
     /// Clients connect to the target and leave their connections open, idle.
     LeakConnections {
@@ -367,7 +367,7 @@ faults! {
         count: u64,
     } in Resource {
         real(10, 1, 1500..=4000) |c| { target: minority_target(c), count: c.random_range(100..1000) }
-        not_simulated("the simulation has no such limits")
+        not_simulated("the simulation has no resource limits")
     }
     /// Steps the target's wall clock.
     ClockJump {
@@ -376,7 +376,7 @@ faults! {
         seconds: i64,
     } in Clock {
         real(25, 1, 1500..=5000) |c| { target: any_target(c, 8), seconds: any(c, [-3600, -300, 300, 3600]) }
-        not_simulated("a simulated member never asks for the time of day")
+        not_simulated("a simulated member never reads the wall clock")
     }
     /// Steps the target's wall clock back and forth.
     ClockStrobe {
@@ -387,7 +387,7 @@ faults! {
         period_ms: u64,
     } in Clock {
         real(15, 1, 1500..=5000) |c| { target: any_target(c, 8), ms: 4000, period_ms: c.random_range(50..200) }
-        not_simulated("a simulated member never asks for the time of day")
+        not_simulated("a simulated member never reads the wall clock")
     }
     /// Changes the rate of the target's wall clock.
     ClockRate {
@@ -396,7 +396,7 @@ faults! {
         percent: u32,
     } in Clock {
         real(15, 1, 2000..=6000) |c| { target: minority_target(c), percent: any(c, [50, 80, 150, 300]) }
-        not_simulated("a simulated member never asks for the time of day")
+        not_simulated("a simulated member never reads the wall clock")
     }
     /// Power failure, which loses unsynced data. The target restarts when healed.
     PowerCut { target: Target } in Disk {
@@ -425,7 +425,7 @@ faults! {
         ms: u64,
     } in Disk {
         real(15, 3, 1500..=5000) |c| { target: minority_target(c), ms: c.random_range(20..400) }
-        not_simulated("here this is two faults at the same time")
+        not_simulated("in simulation, combine two overlapping faults instead")
     }
     /// The disk hangs until healed.
     DiskHang { target: Target } in Disk {
@@ -452,7 +452,7 @@ faults! {
     /// All reads of files fail until healed.
     ReadError { target: Target } in Disk {
         real(15, 1, 1000..=5000) |c| { target: minority_target(c) }
-        not_simulated("a simulated member has its state in memory")
+        not_simulated("a simulated member keeps its state in memory")
     }
     /// The disk turns read-only.
     DiskReadOnly { target: Target } in Disk {
@@ -468,7 +468,7 @@ faults! {
         bits: u32,
     } in Corruption {
         real(20, 3, 500..=3000) |c| { target: single_target(c), file: file(c), bits: c.random_range(1..20) }
-        not_simulated("files are damaged in real mode")
+        not_simulated("files can be corrupted only with real processes")
     }
     /// A file is truncated while the target is down.
     Truncate {
@@ -477,7 +477,7 @@ faults! {
         file: FileKind,
     } in Corruption {
         real(15, 3, 500..=3000) |c| { target: single_target(c), file: file(c) }
-        not_simulated("files are damaged in real mode")
+        not_simulated("files can be corrupted only with real processes")
     }
     /// Two files of one kind are swapped while the target is down.
     SwapFiles {
@@ -486,12 +486,12 @@ faults! {
         file: FileKind,
     } in Corruption {
         real(10, 3, 500..=3000) |c| { target: single_target(c), file: file(c) }
-        not_simulated("files are damaged in real mode")
+        not_simulated("files can be corrupted only with real processes")
     }
     /// While the target is down, its data directory is replaced with a copy from the start of the fault.
     RollBack { target: Target } in Corruption {
         real(15, 3, 1500..=4000) |c| { target: single_target(c) }
-        not_simulated("files are damaged in real mode")
+        not_simulated("files can be corrupted only with real processes")
     }
     /// Arms a failpoint in the target. Needs a build with the `chaos` feature.
     Point {
@@ -524,7 +524,7 @@ faults! {
     /// Transfers leadership to a member that was just killed. That member restarts when healed.
     MoveLeaderToDead in Upkeep {
         real(15, 3, 100..=2000)
-        not_simulated("here this is two faults at the same time")
+        not_simulated("in simulation, combine two overlapping faults instead")
     }
     /// One member after another is stopped with SIGTERM and started again.
     RollingRestart in Upkeep {
@@ -567,7 +567,7 @@ faults! {
     }
     /// A backup of the target is downloaded and compared with the model.
     Backup { target: Target } in Upkeep {
-        not_simulated("the server makes a backup on a thread of its own")
+        not_simulated("the server creates backups on a separate thread")
     }
 }
 

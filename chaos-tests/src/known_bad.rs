@@ -48,7 +48,7 @@ const LEADERS: &[&str] = &["election", "exclusion", "lease"];
 pub const CASES: &[Case] = &[
     Case {
         name: "plain",
-        about: "nothing is wrong with keys, lists, leases, queues and barriers while all members run",
+        about: "no violation for keys, lists, leases, queues and barriers without faults",
         workloads: &[
             Workload::Register,
             Workload::Append,
@@ -64,10 +64,10 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "lines",
-        about: "a lock or a leadership is given to a session that ended while it waited: whoever waited does not look whether \
-                its own key is still there; and an observer of an election asks who leads now when a leader has gone, and is \
-                not told of those in between (by intention: pull request 7756). Rarely, a wait is given up while its key is \
-                made, and the key stays",
+        about: "a lock or a leadership is granted to a session that expired while it waited, because the waiter does not \
+             check that its own key still exists. When a leader leaves, an election observer reads the current leader and \
+             skips those in between (by design: etcd pull request 7756). Rarely, a wait that is cancelled while its key is \
+             being created leaks the key",
         workloads: &[Workload::Lock, Workload::Election],
         // Many wait queues, because few waiters lose their session while waiting.
         clients: 30,
@@ -78,7 +78,7 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "members-die",
-        about: "nor while they die and are cut off",
+        about: "no violation while members are killed and partitioned",
         workloads: &[Workload::Register, Workload::Append],
         clients: 4,
         faults: &[
@@ -92,8 +92,8 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "compaction",
-        about: "a deletion at the compact revision is lost to watches (etcd issue 18089), and progress is told ahead of \
-                events (issue 15220)",
+        about: "watches miss a deletion at the compact revision (etcd issue 18089), and progress notifications overtake \
+             events (etcd issue 15220)",
         workloads: &[Workload::Watch, Workload::Maintenance],
         clients: 4,
         faults: &[],
@@ -103,8 +103,9 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "leases",
-        about: "a leader whose disk hangs is replaced, and when it goes on, it ends leases that are renewed elsewhere (issue \
-                15247); around a change of leader a lease is said to have centuries left (pull request 17642)",
+        about: "a leader whose disk hangs is deposed, and when it resumes, it revokes leases that were renewed on the new \
+             leader (etcd issue 15247). Around a leader change, a lease reports a remaining TTL of centuries (etcd pull \
+             request 17642)",
         workloads: &[Workload::Lease],
         clients: 4,
         faults: &[

@@ -13,25 +13,25 @@ use tokio::time::Instant;
 use crate::history::{FaultStep, Member, MemberEvent, Outcome, Phase, Record, Recorder};
 use crate::report::describe;
 
-/// How often the line is written over.
+/// Interval between redraws of the status line.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
-/// How often a plain line is written when nothing else happens.
+/// Maximum interval between log lines.
 const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// Over how long operations per second are counted.
+/// Window over which the operation rate is measured.
 const RATE_WINDOW: Duration = Duration::from_secs(2);
 
-/// What a run is at.
+/// The stage of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// The cluster starts.
     Starting,
     /// Load and faults.
     Load,
-    /// Faults are taken back, and the cluster is to answer again.
+    /// Faults are healed, and the cluster must serve requests again.
     Healing,
-    /// Clients end their work, and witnesses see the end.
+    /// Clients finish, and witnesses catch up with the last revision.
     LastLooks,
-    /// Checkers are at work.
+    /// The checkers run.
     Judging,
 }
 
@@ -41,8 +41,8 @@ impl Stage {
             Self::Starting => "starting",
             Self::Load => "load",
             Self::Healing => "healing",
-            Self::LastLooks => "last looks",
-            Self::Judging => "judging",
+            Self::LastLooks => "final reads",
+            Self::Judging => "checking",
         }
     }
 }
@@ -56,7 +56,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Shows, on standard error, the run that `recorder` takes down, whose load lasts `total`.
+    /// Shows, on standard error, the run that `recorder` records, whose load lasts `total`.
     pub fn show(recorder: &Recorder, total: Duration) -> Self {
         let stage = Arc::new(Mutex::new((Stage::Starting, Instant::now())));
         let over = io::stderr().is_terminal();
@@ -73,7 +73,7 @@ impl Progress {
         Self { stage, task, over }
     }
 
-    /// The run comes to its next stage.
+    /// Moves on to the next stage.
     pub fn stage(&self, stage: Stage) {
         *self.stage.lock() = (stage, Instant::now());
     }
@@ -100,7 +100,7 @@ impl View {
         loop {
             self.look(&mut tally, &mut Vec::new());
             let line = self.line(&mut tally);
-            // As wide as the terminal and no wider: a line that wraps is not written over.
+            // Truncated to the width of the terminal, because a wrapped line cannot be overwritten.
             let width = usize::from(
                 rustix::termios::tcgetwinsize(io::stderr()).map_or(80, |size| size.ws_col),
             );
@@ -147,22 +147,22 @@ impl View {
     }
 }
 
-/// Nobody is helped by a run that fails because its progress cannot be shown.
+/// Ignores write errors, which must not fail the run.
 fn say(text: &str) {
     let mut out = io::stderr().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// A step of a fault, in a line.
+/// Formats a step of a fault as one line.
 fn told(step: &FaultStep) -> String {
     let (word, why) = match &step.phase {
         Phase::Installing => ("begins", ""),
         Phase::Proved(why) => ("is proved", why.as_str()),
         Phase::Unproved(why) => ("is NOT PROVED", why.as_str()),
-        Phase::Healing => ("is taken back", ""),
-        Phase::Healed(why) => ("is gone", why.as_str()),
+        Phase::Healing => ("is healing", ""),
+        Phase::Healed(why) => ("is healed", why.as_str()),
         Phase::Skipped(why) => ("is SKIPPED", why.as_str()),
-        Phase::Idle(why) => ("has no occasion", why.as_str()),
+        Phase::Idle(why) => ("is not applicable", why.as_str()),
         Phase::Failed(why) => ("FAILED", why.as_str()),
     };
     let colon = if why.is_empty() { "" } else { ": " };
@@ -181,7 +181,7 @@ fn label(step: &FaultStep) -> String {
     label
 }
 
-/// What was seen so far.
+/// The totals so far.
 #[derive(Debug, Default)]
 struct Counters {
     seen: usize,
@@ -227,7 +227,7 @@ impl Counters {
         }
     }
 
-    /// Operations done in a second, of late.
+    /// Returns the recent rate of operations per second.
     fn rate(&mut self, now: Instant) -> u64 {
         self.rates.push((now, self.ok));
         self.rates.retain(|(at, _)| now - *at <= RATE_WINDOW);
@@ -246,7 +246,7 @@ impl Counters {
         if stage != Stage::Judging {
             let leads = match self.leads {
                 Some((member, term)) => format!("m{member} leads term {term}"),
-                None => "nobody leads".to_owned(),
+                None => "no leader".to_owned(),
             };
             let _ = write!(line, "  {leads}");
         }
@@ -312,10 +312,10 @@ mod tests {
         tally.add(&fault(0, Phase::Proved("as it should".into())));
         assert_eq!(
             line(&tally),
-            "12/20 s  nobody leads  0 ok  310/s  [one way m2]"
+            "12/20 s  no leader  0 ok  310/s  [one way m2]"
         );
         tally.add(&fault(0, Phase::Healed(String::new())));
-        assert_eq!(line(&tally), "12/20 s  nobody leads  0 ok  310/s");
+        assert_eq!(line(&tally), "12/20 s  no leader  0 ok  310/s");
     }
 
     #[test]
@@ -326,7 +326,7 @@ mod tests {
         tally.add(&status(1, true, 2));
         assert!(line(&tally).contains("m2 leads term 3"), "{}", line(&tally));
         tally.add(&status(2, false, 3));
-        assert!(line(&tally).contains("nobody leads"), "{}", line(&tally));
+        assert!(line(&tally).contains("no leader"), "{}", line(&tally));
     }
 
     #[test]

@@ -53,7 +53,8 @@ impl Run {
         let plan = plan_of(directory)?;
         let history = directory.join("history.jsonl");
         if !history.exists() {
-            let why = "it has no history: campaigns keep none of runs that were VALID. Its plan can be replayed";
+            let why = "the run has no history, because campaigns delete those of VALID runs without --keep. Its plan can still be \
+                 replayed";
             return Err(named(
                 directory,
                 io::Error::new(io::ErrorKind::NotFound, why),
@@ -79,7 +80,7 @@ pub fn plan_of(directory: &Path) -> io::Result<Plan> {
     if !plan.exists() {
         let why = io::Error::new(
             io::ErrorKind::NotFound,
-            "there is no run here, for there is no plan.json",
+            "not a run directory: plan.json is missing",
         );
         return Err(named(directory, why));
     }

@@ -63,7 +63,7 @@ pub fn shrink(
     if !search.breaks(&search.smallest.clone())? {
         let checkers: Vec<&str> = checkers.iter().map(String::as_str).collect();
         bail!(
-            "the plan as it is does not break {} in {} runs",
+            "the original plan did not reproduce the violation of {} in {} runs",
             checkers.join(" or "),
             search.runs
         );

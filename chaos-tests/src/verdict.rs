@@ -50,7 +50,7 @@ impl Judgement {
 /// A violation of a guarantee, with its evidence.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// What happened, in a sentence that names the keys, revisions and members.
+    /// A description that names the keys, revisions and members.
     pub what: String,
     /// IDs of the operations involved.
     pub operations: Vec<u64>,
@@ -204,7 +204,7 @@ impl Verdict {
             Outcome::Inconclusive => in_any(|judged| judged.inconclusive.first()).or_else(|| {
                 let (gate, counted) = self.missed.first()?;
                 Some(format!(
-                    "{}: {counted} seen, at least {} wanted",
+                    "{}: counted {counted}, but at least {} are required",
                     gate.fact, gate.at_least
                 ))
             }),

@@ -68,7 +68,7 @@ async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)])
     stop.send_replace(true);
     loads.join_all().await;
     let last = final_reads::run(&context, &[1, 2, 3]).await;
-    assert!(last > 0, "no member answers the final reads");
+    assert!(last > 0, "no member serves the final reads");
     let late = witnesses
         .reach(&[1, 2, 3], last, Duration::from_secs(30))
         .await;
@@ -151,15 +151,18 @@ async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
     // etcd answers progress requests from the store's revision, not the stream's. It also registers `prev_kv` only after the
     // watch has started, so the first events may lack it.
     let known = |what: &&str| {
-        what.contains("was told that it has everything up to")
-            || what.contains("was told that the value before was nothing")
+        what.contains("received a progress notification for revision")
+            || what.contains("received the previous value nothing")
     };
     let mut others = violations(&plain);
     others.retain(|what| !known(what));
     assert_eq!(others, [""; 0]);
     assert!(plain.facts.contains_key("events compared"));
 
-    let lost = |what: &&str| what.contains("was not told of revision") && what.ends_with("deleted");
+    let lost = |what: &&str| {
+        (what.contains(": missed revision") || what.contains("did not receive revision"))
+            && what.ends_with("deleted")
+    };
     for seconds in DURATIONS {
         let compacted = history(&etcd, seconds, &[(Workload::Maintenance, 1)]).await;
         let compacted = watch::judge(&compacted, false);
@@ -176,14 +179,14 @@ async fn the_coordination_checkers_find_only_known_bugs_in_etcd() {
     use Workload::{Barrier, Election, Lease, Lock, Queue};
     const KNOWN: [&str; 6] = [
         // A new leader knows neither the remaining TTLs nor which leases have ended. A busy machine can cause an election.
-        "had 9223372036 s left",
-        "lived on",
+        "remaining TTL of 9223372036 s",
+        "was deleted although its lease",
         // A waiter whose session has expired can acquire a lock or win an election.
-        "where there is no such key",
-        "and there was no such key",
-        "and never was first",
+        "but the key did not exist at that revision",
+        "but no such key existed",
+        "but was never first in the wait queue",
         // An election observer skips leaders.
-        "it was not told of",
+        "the observer missed",
     ];
     let Some(etcd) = Program::installed_etcd() else {
         return skip("etcd is not installed");

@@ -59,7 +59,7 @@ impl Drop for Dns {
 fn encode(name: &str) -> Vec<u8> {
     let parts = name.split('.').filter(|part| !part.is_empty());
     let parts = parts.flat_map(|part| {
-        let length = u8::try_from(part.len()).expect("a part of a name is short");
+        let length = u8::try_from(part.len()).expect("a DNS label has at most 63 bytes");
         [&[length], part.as_bytes()].concat()
     });
     parts.chain([0]).collect()

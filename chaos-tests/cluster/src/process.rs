@@ -43,8 +43,11 @@ impl Program {
     /// # Panics
     /// If that file does not exist.
     pub fn built_baton() -> Self {
-        let test = std::env::current_exe().expect("the test has a path");
-        let beside = test.ancestors().nth(2).expect("it lies in target/*/deps");
+        let test = std::env::current_exe().expect("the test executable has a path");
+        let beside = test
+            .ancestors()
+            .nth(2)
+            .expect("test executables are in target/*/deps");
         let batond = std::env::var_os("BATON_BATOND").map_or(beside.join("batond"), Into::into);
         assert!(
             batond.is_file(),
@@ -280,7 +283,7 @@ impl Member {
         while !self.logged_since_start("ready to serve client requests") {
             if !self.is_running() || started.elapsed() > TIMEOUT {
                 bail!(
-                    "{} does not serve; its log ends:\n{}",
+                    "{} is not ready; end of its log:\n{}",
                     self.name,
                     self.log_tail()
                 );
@@ -329,7 +332,7 @@ impl Member {
             }
             if started.elapsed() > limit {
                 bail!(
-                    "{} still runs after {limit:?}; its log ends:\n{}",
+                    "{} is still running after {limit:?}; end of its log:\n{}",
                     self.name,
                     self.log_tail()
                 );
@@ -462,14 +465,14 @@ impl Cluster {
                 }
                 if !member.is_running() {
                     bail!(
-                        "{} ended while starting; its log ends:\n{}",
+                        "{} exited during startup; end of its log:\n{}",
                         member.name,
                         member.log_tail()
                     );
                 }
                 if started.elapsed() > TIMEOUT {
                     bail!(
-                        "{} does not serve after {TIMEOUT:?}; its log ends:\n{}",
+                        "{} is not ready after {TIMEOUT:?}; end of its log:\n{}",
                         member.name,
                         member.log_tail()
                     );
@@ -513,7 +516,7 @@ impl Cluster {
             }
             poll_again().await;
         }
-        bail!("no leader that all running members agree on after {TIMEOUT:?}")
+        bail!("the running members did not agree on a leader within {TIMEOUT:?}")
     }
 }
 

@@ -85,7 +85,7 @@ impl SeedResult {
         let missed = verdict.missed.iter();
         wrong.extend(missed.map(|(gate, counted)| {
             format!(
-                "{} is {counted}, and has to be {}",
+                "{}: counted {counted}, but at least {} are required",
                 gate.fact, gate.at_least
             )
         }));
@@ -121,7 +121,7 @@ impl RunOptions {
             if let Some(difference) = episode.difference(&again)? {
                 save(&episode, &directory)?;
                 save(&again, &self.out.join(format!("{name}-again")))?;
-                bail!("it does not do the same twice: {difference}");
+                bail!("the simulation is not deterministic: {difference}");
             }
         }
         if self.keep || episode.verdict.outcome != Outcome::Valid {
@@ -248,8 +248,18 @@ fn supervise(
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()?;
-        let told = read_results(child.stdout.take().context("a process without output")?);
-        let stderr_tail = forward_stderr(child.stderr.take().context("a process without output")?);
+        let told = read_results(
+            child
+                .stdout
+                .take()
+                .context("the worker process has no stdout")?,
+        );
+        let stderr_tail = forward_stderr(
+            child
+                .stderr
+                .take()
+                .context("the worker process has no stderr")?,
+        );
         let hangs = loop {
             match told.recv_timeout(limit) {
                 Ok(line) => {
@@ -267,11 +277,11 @@ fn supervise(
         let status = child.wait()?;
         if share.count > 0 {
             let why = if hangs {
-                format!("it did not end within {} s", limit.as_secs())
+                format!("the run did not finish within {} s", limit.as_secs())
             } else {
                 // A panic aborts the process in some build profiles.
                 let last = stderr_tail.join().unwrap_or_default();
-                format!("its process ended: {status}; the last it said: {last}")
+                format!("the worker process exited ({status}); last output: {last}")
             };
             let _ = sender.send(SeedResult::failed(share.from, why));
             share.take_first();
@@ -416,7 +426,7 @@ mod tests {
 
     #[test]
     fn a_process_that_hangs_is_killed_and_costs_one_seed() {
-        let wrong = vec!["harness: it did not end within 5 s".to_owned()];
+        let wrong = vec!["harness: the run did not finish within 5 s".to_owned()];
         let hangs = (12, Outcome::HarnessError, wrong);
         assert_eq!(shared(2, "exec sleep 1000", 5), [hangs]);
     }
@@ -424,7 +434,8 @@ mod tests {
     #[test]
     fn a_process_that_dies_costs_one_seed() {
         for jobs in [1, 2] {
-            let why = "harness: its process ended: exit status: 7; the last it said: it panicked";
+            let why =
+                "harness: the worker process exited (exit status: 7); last output: it panicked";
             let dies = (12, Outcome::HarnessError, vec![why.to_owned()]);
             assert_eq!(shared(jobs, "echo it panicked >&2; exit 7", 60), [dies]);
         }

@@ -317,7 +317,7 @@ impl Cluster {
         }
         self.clients
             .block_on(driver)
-            .context("what goes on in the simulation")
+            .context("the simulation failed")
     }
 
     fn now(&self) -> Millis {
@@ -446,7 +446,7 @@ impl Cluster {
             }
             ProcessCommand::Bury => {
                 machine.bury();
-                ended = Some("crashed at a point of the code");
+                ended = Some("crashed at a failpoint");
             }
             ProcessCommand::HandTo(added) => {
                 machine.kill(&self.world, None);
@@ -540,7 +540,7 @@ fn config_of(plan: &Plan) -> Result<Config> {
     flags.extend(server.flags.iter().cloned());
     match config::load(&flags, &[])? {
         Action::Serve(config) => Ok(*config),
-        _ => bail!("the flags of the plan start no member"),
+        _ => bail!("the plan's server flags do not start a member"),
     }
 }
 

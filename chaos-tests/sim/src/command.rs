@@ -16,46 +16,46 @@ use clap::Args;
 use crate::campaign::{self, RunOptions, SeedResult, Seeds, Total, WorkerPool};
 use crate::generate;
 
-/// How often progress is told where no terminal shows it.
+/// Interval between progress lines if standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Runs simulated clusters from seeds, in one thread each and faster than time: the same seed does the same again.
+/// Runs one simulated cluster per seed, single-threaded and faster than real time. The same seed reproduces the same run.
 #[derive(Debug, Args)]
 pub struct Sim {
-    /// How many seeds.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 100, conflicts_with_all = ["seed", "plan"])]
     seeds: u64,
-    /// The first of them.
+    /// First seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Just this seed; its run is kept whatever it proves.
+    /// Runs only this seed, and keeps its run directory whatever the verdict.
     #[arg(long)]
     seed: Option<u64>,
-    /// A plan instead of a seed, such as that of an earlier run.
+    /// Runs this plan file instead of a seed, such as the `plan.json` of an earlier run.
     #[arg(long, conflicts_with = "seed")]
     plan: Option<PathBuf>,
-    /// How many processes share the seeds.
+    /// Number of worker processes.
     #[arg(long, default_value_t = 2)]
     jobs: u64,
-    /// Run every seed twice: that they do the same is a part of the verdict.
+    /// Runs every seed twice, and fails if the two runs differ.
     #[arg(long)]
     twice: bool,
-    /// After how many seconds a run is killed and its seed given up.
+    /// Timeout of one run, in seconds. The run is then killed, and its seed is not retried.
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     limit: u64,
-    /// Where the directories of runs go that are not valid.
+    /// Output directory for the runs that are not VALID.
     #[arg(long, default_value = "out")]
     out: PathBuf,
-    /// The distance between two seeds.
+    /// Step between consecutive seeds.
     #[arg(long, default_value_t = 1, hide = true)]
     stride: u64,
-    /// Tell what comes of each seed in JSON, to the process that asked for it.
+    /// Reports the result of each seed to the parent process, as JSON.
     #[arg(long, hide = true)]
     worker: bool,
 }
 
 impl Sim {
-    /// Runs them.
+    /// Runs the seeds or the plan, and prints the results.
     pub fn run(self) -> Result<Outcome> {
         if self.worker {
             self.seeds()
@@ -111,7 +111,7 @@ impl Sim {
     }
 
     fn command(&self, share: &Seeds) -> Result<Command> {
-        let program = std::env::current_exe().context("this program")?;
+        let program = std::env::current_exe().context("cannot find the path of this executable")?;
         let mut command = Command::new(program);
         interrupt::mark_as_child(&mut command).args(["sim", "--worker"]);
         command.args(["--from", &share.from.to_string()]);
@@ -125,7 +125,7 @@ impl Sim {
     }
 }
 
-/// Tells of a single run, with all that was counted in it.
+/// Prints the result of a single run, with all of its counters.
 fn told(line: &SeedResult) -> Result<Outcome> {
     let mut out = stdout().lock();
     tell(line, &mut out)?;
@@ -151,10 +151,10 @@ fn tell(line: &SeedResult, out: &mut impl Write) -> std::io::Result<()> {
     Ok(())
 }
 
-/// What is told while seeds are run: of those that are not valid at once, and of how far it is.
+/// Prints periodic progress, and each seed that is not valid as soon as it finishes.
 struct Progress {
     seeds: u64,
-    /// Where all is written down now and then, for campaigns that somebody ends before their time.
+    /// Periodic checkpoint of the results, in case the campaign is interrupted.
     file: PathBuf,
     is_terminal: bool,
     told: Instant,
@@ -176,7 +176,7 @@ impl Progress {
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
     fn tell(&mut self, total: &Total, line: Option<&SeedResult>) {
         let mut err = stderr().lock();
-        // Progress that nobody sees is nothing to fail for.
+        // A failure to print progress must not fail the campaign.
         if let Some(line) = line.filter(|line| line.outcome() != Outcome::Valid) {
             if self.is_terminal {
                 let _ = writeln!(err);
@@ -194,7 +194,7 @@ impl Progress {
         let episodes = &total.campaign.episodes;
         let bad = episodes.iter().filter(|e| e.outcome != Outcome::Valid);
         let text = format!(
-            "{} of {} seeds, {} not valid, {:.0} simulated seconds in {:.0}",
+            "{} of {} seeds, {} not valid, {:.0} simulated seconds in {:.0} s",
             describe::number(episodes.len() as u64),
             describe::number(self.seeds),
             bad.count(),

@@ -21,7 +21,7 @@ pub fn missing(campaign: &Campaign, messages: &BTreeMap<String, u64>) -> Vec<Str
     let mut missing = Vec::new();
     for kind in kinds() {
         if !totals.proved.contains_key(&kind) {
-            missing.push(format!("no fault of the kind {kind} was proved"));
+            missing.push(format!("no {kind} fault was proved"));
         }
     }
     for checker in checkers() {
@@ -37,9 +37,9 @@ pub fn missing(campaign: &Campaign, messages: &BTreeMap<String, u64>) -> Vec<Str
         }
     }
     for (what, count) in [
-        ("changes of the leader", totals.leader_changes),
-        ("operations of unknown outcome", totals.unknown),
-        ("events of watches", totals.watch_events),
+        ("leader changes", totals.leader_changes),
+        ("operations with an unknown outcome", totals.unknown),
+        ("watch events", totals.watch_events),
     ] {
         if count == 0 {
             missing.push(format!("{what}: none"));
@@ -117,13 +117,10 @@ mod tests {
     #[test]
     fn what_no_seed_met_is_named_and_makes_all_of_them_inconclusive() {
         for (unmet, said) in [
-            (
-                "stale_snapshot",
-                "no fault of the kind stale_snapshot was proved",
-            ),
+            ("stale_snapshot", "no stale_snapshot fault was proved"),
             ("queue", "the checker queue examined nothing"),
             ("late", "messages late: none"),
-            ("leader", "changes of the leader: none"),
+            ("leader", "leader changes: none"),
         ] {
             let campaign = seeds(ENOUGH, unmet);
             assert_eq!(campaign.missed, [said]);

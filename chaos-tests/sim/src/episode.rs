@@ -71,10 +71,12 @@ impl Episode {
                 record.chars().take(300).collect::<String>()
             };
             let (mine, theirs) = (of(&mine), of(&theirs));
-            return Ok(Some(format!("record {same} is {mine}, and then {theirs}")));
+            return Ok(Some(format!(
+                "record {same} is {mine} in the first run, but {theirs} in the second"
+            )));
         }
         let differs = self.trace != other.trace;
-        Ok(differs.then(|| "its members told each other something else".to_owned()))
+        Ok(differs.then(|| "the messages between the members differ".to_owned()))
     }
 
     fn written(&self) -> serde_json::Result<Vec<String>> {
@@ -138,8 +140,8 @@ pub fn run(plan: &Plan) -> Result<Episode> {
         stop,
         judgement: Judgement::new(
             "simulation",
-            "There is at most one leader in a term; what is committed never changes and is the same on every member; once \
-             faults are over, every member serves again",
+            "Each term has at most one leader. Committed entries never change and are the same on every member. After the \
+             faults are healed, every member serves requests again.",
         ),
     };
     let mut judgement = cluster.run(plan.duration_ms + REST_MS, driver.tell())?;
@@ -192,7 +194,7 @@ impl Driver {
         }
         self.demand_service(&everyone).await;
         if self.plan.has_users() && !users::set_up(&self.context).await {
-            let what = "users could not be set up";
+            let what = "cannot set up the users";
             self.judgement.inconclusive.push(what.to_owned());
         }
         let mut witnesses = Witnesses::start(&self.context);
@@ -229,7 +231,9 @@ impl Driver {
         let ended = async { while loads.join_next().await.is_some() {} };
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
             let seconds = STOP_TIMEOUT.as_secs();
-            let what = format!("the load did not end within {seconds} s of a healed cluster");
+            let what = format!(
+                "the workloads did not stop within {seconds} s after the cluster was healed"
+            );
             self.judgement.inconclusive.push(what);
         }
     }
@@ -275,7 +279,7 @@ impl Driver {
             }
             let seconds = RECOVERY_TIMEOUT.as_secs();
             self.judgement.violated(Violation::new(format!(
-                "member {member} answers no linearizable read within {seconds} s without faults"
+                "member {member} served no linearizable read within {seconds} s after the faults were healed"
             )));
         }
     }

@@ -110,7 +110,7 @@ pub fn plant(mutant: Option<&str>) -> anyhow::Result<()> {
         use batond::base::chaos::Mutant;
         let named = |name: &str| {
             let found = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
-            found.ok_or_else(|| anyhow::anyhow!("there is no planted bug {name}"))
+            found.ok_or_else(|| anyhow::anyhow!("unknown mutant {name}"))
         };
         batond::base::chaos::plant(mutant.map(named).transpose()?.copied());
         Ok(())
@@ -119,7 +119,9 @@ pub fn plant(mutant: Option<&str>) -> anyhow::Result<()> {
     match mutant {
         None => Ok(()),
         Some(name) => {
-            anyhow::bail!("planted bug {name}: this build has none; build with --features chaos")
+            anyhow::bail!(
+                "cannot enable the mutant {name}: this build has no mutants; rebuild with --features chaos"
+            )
         }
     }
 }

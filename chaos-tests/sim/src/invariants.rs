@@ -90,7 +90,7 @@ impl Invariants {
             before.filter(|before| before.start != start && now.term < before.term)
         {
             self.broken.push(format!(
-                "member {member:x} was in term {}, and after a start in term {}: it could vote twice in a term",
+                "member {member:x} was in term {} before a restart and in term {} after it, so it could vote twice in one term",
                 before.term, now.term
             ));
         }
@@ -104,7 +104,7 @@ impl Invariants {
             for (what, before, now) in positions {
                 if now < before {
                     let sentence =
-                        format!("member {member:x}: its {what} fell from {before} to {now}");
+                        format!("member {member:x}: its {what} decreased from {before} to {now}");
                     self.broken.push(sentence);
                 }
             }
@@ -113,7 +113,7 @@ impl Invariants {
             let named = *self.named.entry(now.term).or_insert(now.leader);
             if named != now.leader {
                 self.broken.push(format!(
-                    "member {member:x} names {:x} as the leader of term {}, where {named:x} was named",
+                    "member {member:x} reports {:x} as the leader of term {}, but {named:x} was reported earlier",
                     now.leader, now.term
                 ));
             }
@@ -146,8 +146,7 @@ impl Invariants {
         self.compared += 1;
         if known != found {
             self.broken.push(format!(
-                "member {member:x} has applied another entry of term {term} at index {index} than the entry of term {} that \
-                 was committed there",
+                "member {member:x} applied an entry of term {term} at index {index}, but the committed entry has term {}",
                 known.0
             ));
         }
@@ -158,8 +157,8 @@ impl Invariants {
         self.hashes += 1;
         if known != found {
             self.broken.push(format!(
-                "member {member:x} has another state after index {index}: {:016x}, of term {}, where {:016x}, of term {}, was \
-                 known",
+                "member {member:x} diverged after index {index}: its state hash is {:016x} (term {}), expected {:016x} (term \
+                 {})",
                 found.1, found.0, known.1, known.0
             ));
         }
@@ -169,7 +168,8 @@ impl Invariants {
         let known = self.leaders.get(&term).copied();
         if let Some(known) = known {
             if known != member {
-                let sentence = format!("members {known:x} and {member:x} both led term {term}");
+                let sentence =
+                    format!("members {known:x} and {member:x} were both leader in term {term}");
                 self.broken.push(sentence);
             }
             return;
@@ -185,7 +185,7 @@ impl Invariants {
         let found = found.ok().and_then(|entries| Some(entries.first()?.id));
         if !is_purged && found.is_none_or(|id| id.index != *index || id.term != *of) {
             self.broken.push(format!(
-                "member {member:x} leads term {term} without the entry of term {of} committed at index {index}"
+                "member {member:x} is the leader of term {term}, but lacks the committed entry of term {of} at index {index}"
             ));
         }
     }

@@ -297,7 +297,7 @@ async fn live(
     node.hand_over().await;
     node.stop().await;
     if was_removed {
-        return fail("it was removed from the cluster".to_owned());
+        return fail("removed from the cluster".to_owned());
     }
     vitals.lock().stopped = true;
 }

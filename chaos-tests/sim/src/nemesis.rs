@@ -240,7 +240,9 @@ impl Injection {
         self.members = self.resolve(target);
         self.members.sort_unstable();
         if self.members.is_empty() {
-            self.tell(Phase::Idle("there is no such member now".into()));
+            self.tell(Phase::Idle(
+                "no member matches the target at present".into(),
+            ));
             return false;
         }
         self.tell(Phase::Installing);
@@ -299,7 +301,7 @@ impl Injection {
             active.delay.remove(&self.number);
             active.mishaps.remove(&self.number);
         });
-        self.tell(Phase::Healed("every link carries again".into()));
+        self.tell(Phase::Healed("all links are restored".into()));
     }
 
     async fn hold_cut(&self) {
@@ -335,7 +337,7 @@ impl Injection {
     async fn restart_stopped(&self) {
         self.tell(Phase::Healing);
         self.order_all(ProcessCommand::Start).await;
-        self.tell(Phase::Healed("started again".into()));
+        self.tell(Phase::Healed("restarted".into()));
     }
 
     async fn make(mut self, fault: Fault) {
@@ -415,7 +417,7 @@ impl Injection {
                     lost,
                     ..FrameFaults::default()
                 };
-                self.hold_mishaps(mishaps, "messages sent again", |c| c.lost)
+                self.hold_mishaps(mishaps, "retransmitted messages", |c| c.lost)
                     .await;
             }
             Fault::Messages {
@@ -434,8 +436,7 @@ impl Injection {
                     replayed: probability(replayed),
                 };
                 let count = |c: Counts| c.broken + c.late + c.twice + c.replayed;
-                self.hold_mishaps(mishaps, "messages mistreated", count)
-                    .await;
+                self.hold_mishaps(mishaps, "affected messages", count).await;
             }
             Fault::StaleSnapshot { target } => self.stale_snapshot(target).await,
             Fault::SlowLink { target, kbit } => {
@@ -449,7 +450,7 @@ impl Injection {
                     for member in &self.members {
                         self.nemesis.net.set_rate(*member, None);
                     }
-                    self.tell(Phase::Healed("its link is fast again".into()));
+                    self.tell(Phase::Healed("the link's bandwidth is restored".into()));
                 }
             }
             Fault::Reset { target } => {
@@ -458,15 +459,15 @@ impl Injection {
                         self.nemesis.net.reset(*member);
                     }
                     // No target has noticed yet.
-                    self.hold_and_prove("streams broken", self.net(|c| c.reset))
+                    self.hold_and_prove("broken streams", self.net(|c| c.reset))
                         .await;
-                    self.tell(Phase::Healed("it is over".into()));
+                    self.tell(Phase::Healed("the fault has ended".into()));
                 }
             }
             Fault::Kill { target } => {
                 if self.aim(target) {
                     self.order_all(ProcessCommand::Kill).await;
-                    self.tell(Phase::Proved("no process runs".into()));
+                    self.tell(Phase::Proved("no process is running".into()));
                     self.hold().await;
                     self.restart_stopped().await;
                 }
@@ -475,7 +476,9 @@ impl Injection {
                 if self.aim(target) {
                     let unsynced = self.unsynced();
                     self.order_all(ProcessCommand::PowerCut).await;
-                    self.tell(Phase::Proved(format!("{unsynced} changes were not synced")));
+                    self.tell(Phase::Proved(format!(
+                        "{unsynced} unsynced writes were at risk"
+                    )));
                     self.hold().await;
                     self.restart_stopped().await;
                 }
@@ -487,9 +490,9 @@ impl Injection {
                         stopped &= self.stop(member).await;
                     }
                     self.tell(if stopped {
-                        Phase::Proved("it stopped".into())
+                        Phase::Proved("the member stopped".into())
                     } else {
-                        Phase::Failed("it did not stop".into())
+                        Phase::Failed("the member did not stop".into())
                     });
                     self.hold().await;
                     self.restart_stopped().await;
@@ -506,11 +509,11 @@ impl Injection {
             Fault::Pause { target } => {
                 if self.aim(target) {
                     self.order_all(ProcessCommand::Pause).await;
-                    self.tell(Phase::Proved("it does not run".into()));
+                    self.tell(Phase::Proved("the member is paused".into()));
                     self.hold().await;
                     self.tell(Phase::Healing);
                     self.order_all(ProcessCommand::Resume).await;
-                    self.tell(Phase::Healed("it runs again".into()));
+                    self.tell(Phase::Healed("the member has resumed".into()));
                 }
             }
             Fault::LoseState { target } => self.lose_state(target).await,
@@ -518,21 +521,21 @@ impl Injection {
                 if self.aim(target) {
                     let slow_down = |by| self.disks().for_each(|disks| disks.slow_down(by));
                     slow_down(Duration::from_millis(ms));
-                    let what = format!("syncs that took {ms} ms longer");
+                    let what = format!("fsyncs delayed by {ms} ms");
                     self.hold_and_prove(&what, self.delayed_syncs()).await;
                     self.tell(Phase::Healing);
                     slow_down(Duration::ZERO);
-                    self.tell(Phase::Healed("syncs are fast again".into()));
+                    self.tell(Phase::Healed("fsyncs are no longer delayed".into()));
                 }
             }
             Fault::DiskHang { target } => {
                 if self.aim(target) {
                     self.disks().for_each(|disks| disks.hang(true));
-                    self.hold_and_prove("syncs that waited", self.delayed_syncs())
+                    self.hold_and_prove("blocked fsyncs", self.delayed_syncs())
                         .await;
                     self.tell(Phase::Healing);
                     self.disks().for_each(|disks| disks.hang(false));
-                    self.tell(Phase::Healed("syncs are done".into()));
+                    self.tell(Phase::Healed("fsyncs are no longer blocked".into()));
                 }
             }
             Fault::SyncError { target, when } => {
@@ -605,15 +608,15 @@ impl Injection {
                 break;
             }
             if Instant::now() >= self.until {
-                return self.idle("nobody was sent a snapshot");
+                return self.idle("no snapshot was sent");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.tell(Phase::Installing);
         let replayed = self.members.len();
-        self.tell(Phase::Proved(format!("{replayed} snapshots came again")));
+        self.tell(Phase::Proved(format!("{replayed} snapshots were replayed")));
         self.hold().await;
-        self.tell(Phase::Healed("it is over".into()));
+        self.tell(Phase::Healed("the fault has ended".into()));
     }
 
     /// Splits the cluster into two halves that are connected only through one member.
@@ -684,7 +687,7 @@ impl Injection {
         self.tell(if killed > 0 {
             Phase::Proved(format!("{killed} processes were killed"))
         } else {
-            without_effect("nobody was there to be killed")
+            without_effect("no process was running")
         });
         self.restart_stopped().await;
     }
@@ -719,12 +722,12 @@ impl Injection {
             !self.members.contains(member) && self.nemesis.control.seen(*member).ready
         });
         if self.members.is_empty() || others.count() as u64 <= self.nemesis.members / 2 {
-            return self.idle("too few others have their state");
+            return self.idle("too few other members have their state");
         }
         self.tell(Phase::Installing);
         self.order_all(ProcessCommand::Kill).await;
         self.disks().for_each(|disks| disks.state.wipe());
-        self.tell(Phase::Proved("its state store is empty".into()));
+        self.tell(Phase::Proved("the state store was erased".into()));
         self.hold().await;
         self.restart_stopped().await;
     }
@@ -756,9 +759,9 @@ impl Injection {
         let ended = self.members.iter().zip(&starts).filter(|m| ended(*m));
         let ended = ended.count();
         self.tell(if ended > 0 {
-            Phase::Proved(format!("{ended} processes ended on it"))
+            Phase::Proved(format!("{ended} processes exited on the error"))
         } else {
-            without_effect("nothing came to the disk meanwhile")
+            without_effect("no disk I/O happened during the fault")
         });
         for member in &self.members {
             if let Some(disks) = self.nemesis.disks(*member) {
@@ -773,7 +776,7 @@ impl Injection {
     /// Arms a failpoint. A crash kills the process or cuts the machine's power.
     async fn point(&mut self, target: Target, point: &str, action: PointAction) {
         if !failpoints::BUILT_IN {
-            return self.skip("this build has no points of the code");
+            return self.skip("this build has no failpoints");
         }
         if !self.aim(target) {
             return;
@@ -804,9 +807,9 @@ impl Injection {
             }
         }
         self.tell(if hits > 0 {
-            Phase::Proved(format!("it came to {point} {hits} times"))
+            Phase::Proved(format!("failpoint {point} was hit {hits} times"))
         } else {
-            without_effect(&format!("nobody came to {point}"))
+            without_effect(&format!("failpoint {point} was not hit"))
         });
         self.restart_stopped().await;
     }
@@ -819,18 +822,18 @@ impl Injection {
 
     fn tell_answer(&self, outcome: &Outcome) {
         self.tell(match outcome {
-            Outcome::Ok(_) => Phase::Proved("it was done".into()),
+            Outcome::Ok(_) => Phase::Proved("the request succeeded".into()),
             Outcome::Failed(error) | Outcome::Unknown(error) => {
-                without_effect(&format!("it was answered: {}", error.message))
+                without_effect(&format!("the request failed: {}", error.message))
             }
         });
-        self.tell(Phase::Healed("it is over".into()));
+        self.tell(Phase::Healed("the fault has ended".into()));
     }
 
     async fn compact(&mut self, behind: i64) {
         self.members = self.resolve(Target::Any);
         let Some(member) = self.members.first().copied() else {
-            return self.idle("no member runs");
+            return self.idle("no member is running");
         };
         self.tell(Phase::Installing);
         let range = pb::RangeRequest {
@@ -845,7 +848,7 @@ impl Injection {
         let revision = (revision - behind).max(1);
         if !self.nemesis.witnessed.has(revision, PROCESS_TIMEOUT).await {
             return self.tell(without_effect(
-                "no witness has seen what would be forgotten",
+                "no witness has seen the revisions to compact yet",
             ));
         }
         let request = pb::CompactionRequest {
@@ -859,7 +862,7 @@ impl Injection {
     async fn move_leader(&mut self) {
         let followers = self.resolve(Target::Follower);
         let (Some(leader), Some(to)) = (self.nemesis.leader(), followers.first().copied()) else {
-            return self.idle("there is no leader, or no follower");
+            return self.idle("the cluster has no leader or no follower");
         };
         self.members = vec![leader, to];
         let target_id = self.nemesis.control.seen(to).id;
@@ -880,11 +883,11 @@ impl Injection {
             }
         }
         self.tell(Phase::Proved(format!("{restarted} members restarted")));
-        self.tell(Phase::Healed("all run again".into()));
+        self.tell(Phase::Healed("all members are running again".into()));
     }
 }
 
 /// Returns the phase of a fault that had no effect. That is common, so only the totals of a campaign are checked.
 fn without_effect(why: &str) -> Phase {
-    Phase::Idle(format!("it had no effect: {why}"))
+    Phase::Idle(format!("no effect: {why}"))
 }

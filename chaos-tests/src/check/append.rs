@@ -100,7 +100,7 @@ impl Evidence {
                     let Some(mut elements) = parse(&value) else {
                         judgement.violated(
                             Violation::new(format!(
-                                "{} is no list: {}",
+                                "{} is not a valid list: {}",
                                 String::from_utf8_lossy(&list),
                                 String::from_utf8_lossy(&value)
                             ))
@@ -146,7 +146,7 @@ impl Evidence {
             let name = String::from_utf8_lossy(&list);
             if !order.starts_with(&elements) {
                 let what = format!(
-                    "{name} is in two orders: {elements:?} to operation {} and {order:?} to operation {by}",
+                    "{name} has incompatible orders: {elements:?} in operation {} and {order:?} in operation {by}",
                     transaction.id
                 );
                 wrong.push((what, vec![*by, transaction.id]));
@@ -157,15 +157,15 @@ impl Evidence {
             let mut seen = std::collections::BTreeSet::new();
             for element in order {
                 if !seen.insert(element) {
-                    wrong.push((format!("{name} has {element} twice"), vec![*by]));
+                    wrong.push((format!("{name} contains {element} twice"), vec![*by]));
                 }
                 if let Some(refused) = self.refused.get(element) {
                     let what = format!(
-                        "G1a: {name} has {element}, which operation {refused} was refused to append"
+                        "G1a: {name} contains {element}, which was appended by the failed operation {refused}"
                     );
                     wrong.push((what, vec![*refused, *by]));
                 } else if !self.writers.contains_key(element) {
-                    let what = format!("{name} has {element}, which nobody appended");
+                    let what = format!("{name} contains {element}, which no operation appended");
                     wrong.push((what, vec![*by]));
                 }
             }
@@ -251,10 +251,10 @@ impl Evidence {
         let mut what = format!("{}:", cycle.name);
         for (id, why) in &nodes {
             let why = match why {
-                Dependency::Wrote => "wrote before",
-                Dependency::WasRead => "was read by",
-                Dependency::Read => "read what was written over by",
-                Dependency::Returned => "had returned when there was called",
+                Dependency::Wrote => "-ww->",
+                Dependency::WasRead => "-wr->",
+                Dependency::Read => "-rw->",
+                Dependency::Returned => "-realtime->",
             };
             what += &format!(" {id} {why}");
         }
@@ -425,7 +425,7 @@ mod tests {
             transaction(1, 50, &[], &[("a", "1")]),
             transaction(2, 50, &[], &[("a", "2")]),
         ];
-        assert_eq!(names(history), ["append/a is in two orders"]);
+        assert_eq!(names(history), ["append/a has incompatible orders"]);
     }
 
     #[test]

@@ -20,8 +20,8 @@ use crate::workload::barrier::{DOUBLES, GATES, PASSED};
 pub const CHECKER: &str = "barrier";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Nobody passes a barrier that is up, enters a double barrier before all have come, or leaves it \
-                       before all have left.";
+const PROMISE: &str = "No client passes a closed barrier, enters a double barrier before all participants have arrived, or \
+     leaves it before all have left.";
 
 /// Judges barriers and double barriers.
 pub fn judge(history: &History) -> Judgement {
@@ -122,7 +122,10 @@ fn passed(kv: &KeyValue, lives: &KeySpans) -> Option<(&'static str, Option<Strin
         let early = revision > kv.mod_revision
             || lives.is_there(&gate, revision)
             || !lives.had_come(&gate, revision);
-        let what = format!("{key} passed at revision {}, when {gate} was up", told());
+        let what = format!(
+            "{key} passed at revision {}, while {gate} was closed",
+            told()
+        );
         return Some(("barriers passed", early.then_some(what)));
     }
     let rest = key.strip_prefix(DOUBLES)?;
@@ -143,7 +146,7 @@ fn passed(kv: &KeyValue, lives: &KeySpans) -> Option<(&'static str, Option<Strin
             let (come, due) = had_come(revision);
             let early = revision > kv.mod_revision || come < due;
             let what = format!(
-                "{key} entered at revision {}, when {come} of {due} had come",
+                "{key} entered at revision {}, when only {come} of {due} participants had arrived",
                 told()
             );
             Some(("double barriers entered", early.then_some(what)))
@@ -154,7 +157,7 @@ fn passed(kv: &KeyValue, lives: &KeySpans) -> Option<(&'static str, Option<Strin
                 .find(|key| lives.is_there(key, revision));
             let early = revision > kv.mod_revision || inside.is_some();
             let what = format!(
-                "{key} left at revision {}, when {} was in",
+                "{key} left at revision {}, while {} was still inside",
                 told(),
                 inside.unwrap_or("nobody")
             );

@@ -28,8 +28,8 @@ use crate::workload::election::LINES;
 pub const CHECKER: &str = "election";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "At most one leader per token, tokens grow, and what a deposed leader proclaims is refused; observers \
-                       see every leader that is not compacted in order, once, and none that never was.";
+const PROMISE: &str = "Each fencing token has at most one leader, tokens increase, and a deposed leader cannot proclaim. \
+     Observers see only actual leaders, and see each one once and in order unless it was compacted.";
 
 /// Judges the elections of a history, with or without auto-compaction.
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
@@ -162,7 +162,7 @@ impl Judge {
         };
         if leader.is_none_or(|leader| leader.key != key || leader.lease != request.lease) {
             let what = format!(
-                "a campaign of lease {:x} was won by another key",
+                "a campaign with lease {:x} returned the key of another lease",
                 request.lease
             );
             self.judgement.violated(violation(what));
@@ -177,14 +177,16 @@ impl Judge {
             .line(&request.name)
             .and_then(|line| line.place(&key, token));
         let what = match place {
-            None => format!("{name} won with token {token}, and there was no such key"),
+            None => format!("{name} won with token {token}, but no such key existed"),
             Some(place) => match (place.first, place.end) {
-                (None, _) => format!("{name} won with token {token}, and never was first"),
+                (None, _) => {
+                    format!("{name} won with token {token}, but was never first in the wait queue")
+                }
                 (Some(first), _) if self.timing.not_before(first) > op.returned => {
-                    format!("{name} won with token {token} before it was first")
+                    format!("{name} won with token {token} before it was first in the wait queue")
                 }
                 (_, Some(end)) if self.timing.known(end) < op.called => {
-                    format!("{name} won with token {token} when its key was gone")
+                    format!("{name} won with token {token} after its key had been deleted")
                 }
                 _ => return,
             },
@@ -193,7 +195,7 @@ impl Judge {
     }
 
     fn beyond(&mut self) {
-        let what = "answers are newer than the last event that a witness saw";
+        let what = "responses are newer than the last event that a witness saw";
         if !self.judgement.inconclusive.iter().any(|why| why == what) {
             self.judgement.inconclusive.push(what.into());
         }
@@ -218,7 +220,7 @@ impl Judge {
                 })
             };
             let what = format!(
-                "{} was said to lead at revision {revision}, where {} did",
+                "{} was reported as the leader at revision {revision}, but the leader was {}",
                 words(told),
                 words(was)
             );
@@ -256,7 +258,8 @@ impl Judge {
         match written {
             Some(kv) if kv.create_revision != token => {
                 let what = format!(
-                    "{} proclaimed {} with token {token} after that had ended, and was heard at revision {}",
+                    "{} proclaimed {} with token {token} after its leadership had ended, and the write took effect at \
+                     revision {}",
                     text(key),
                     text(value),
                     kv.mod_revision
@@ -276,7 +279,7 @@ impl Judge {
                     return;
                 }
                 let what = format!(
-                    "{} was told that it proclaimed {} with token {token}, which was not written",
+                    "{} proclaimed {} with token {token}, and the call succeeded, but the value was not written",
                     text(key),
                     text(value)
                 );
@@ -299,7 +302,7 @@ impl Judge {
             }
             if let Some(what) = self.wrong(before, observed) {
                 let what = format!(
-                    "observer {} was told at member {} that {} leads with token {} and says {} of revision {}: {what}",
+                    "observer {} at member {} saw the leader {} with token {} and value {} at revision {}: {what}",
                     observed.observer,
                     observed.member,
                     observed.key,
@@ -323,22 +326,22 @@ impl Judge {
                 && kv.value == told.value.as_bytes()
         });
         if !written {
-            return Some("that was not written".into());
+            return Some("this value was never written".into());
         }
         let line = self.lines.get(&told.election)?;
         let first = line
             .place(told.key.as_bytes(), told.token)
             .and_then(|place| place.first);
         let Some(first) = first else {
-            return Some("it never led".into());
+            return Some("this candidate was never the leader".into());
         };
         if told.at < self.timing.not_before(first) {
-            return Some("it did not lead yet".into());
+            return Some("this candidate was not the leader yet".into());
         }
         let before = before?;
         if (told.token, told.revision) <= (before.token, before.revision) {
             return Some(format!(
-                "that is not after token {} and revision {}",
+                "it is not newer than the previous observation, with token {} at revision {}",
                 before.token, before.revision
             ));
         }
@@ -349,7 +352,10 @@ impl Judge {
             .filter(|place| before.token < place.token && place.token < told.token)
             .find(|place| place.end.is_none_or(|end| could_tell(end - 1)));
         if let Some(skipped) = skipped {
-            return Some(format!("it was not told of token {}", skipped.token));
+            return Some(format!(
+                "the observer missed the leader with token {}",
+                skipped.token
+            ));
         }
         // Observers never see the values that a candidate had before it became leader.
         let from = if told.token == before.token {
@@ -366,7 +372,7 @@ impl Judge {
             .filter(|kv| told.token != before.token && said_by(before, kv))
             .chain(of_told.map(|(_, kv)| kv).filter(|kv| said_by(told, kv)))
             .find(|kv| could_tell(kv.mod_revision));
-        missed.map(|kv| format!("it was not told of {}", text(&kv.value)))
+        missed.map(|kv| format!("the observer missed the value {}", text(&kv.value)))
     }
 
     /// Returns the revision of the value with which a candidate became leader.

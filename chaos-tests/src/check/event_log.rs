@@ -121,7 +121,7 @@ fn take(
         if !same(&before.events, &events) {
             witness.violations.push(
                 Violation::new(format!(
-                    "revision {revision} is {} to witness {} and {} to witness {} at member {}",
+                    "witnesses disagree on revision {revision}: it is {} for witness {}, but {} for witness {} at member {}",
                     told(&before.events),
                     before.watcher,
                     told(&events),
@@ -166,7 +166,7 @@ fn join(witness: &mut EventLog, readings: &BTreeMap<u32, Reading>, seen: BTreeMa
     while let Some((revision, event)) = seen.next_if(|(revision, _)| *revision <= next) {
         if revision < next {
             witness.violations.push(
-                Violation::new(format!("an event came at revision {revision}"))
+                Violation::new(format!("an event has the invalid revision {revision}"))
                     .seen_by(event.watcher)
                     .at(event.at),
             );
@@ -185,14 +185,14 @@ fn join(witness: &mut EventLog, readings: &BTreeMap<u32, Reading>, seen: BTreeMa
     match past {
         Some((watcher, _)) => witness.violations.push(
             Violation::new(format!(
-                "no event came at revision {next}, though witness {watcher} saw revision {after} and was not told of a gap"
+                "no event has revision {next}, although witness {watcher} saw revision {after} and no gap was reported"
             ))
             .seen_by(*watcher)
             .at_revision(next),
         ),
         None => {
             witness.lost = Some(format!(
-                "no witness saw revisions {next} to {}: compaction overtook them all",
+                "no witness saw revisions {next} to {}: they were compacted first",
                 after - 1
             ));
         }

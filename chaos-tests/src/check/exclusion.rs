@@ -25,8 +25,8 @@ use crate::workload::{election, lock};
 pub const CHECKER: &str = "exclusion";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "At most one holder per fencing token, tokens grow, and a fenced write with an old token fails. The \
-                       holder learns of the loss before another can hold, as far as clocks run at a bounded rate.";
+const PROMISE: &str = "Each fencing token has at most one holder, tokens increase, and a fenced write with a stale token \
+     fails. If clock drift is bounded, a holder learns of its loss before another client acquires the lock.";
 
 /// Judges the locks and all kinds of holds in a history.
 pub fn judge(history: &History) -> Judgement {
@@ -80,7 +80,10 @@ fn replies(
             violation.at_revision(revision).at(op.returned)
         };
         if answer.key != place(&request.name, request.lease) {
-            let what = format!("the lock service gave {key} to lease {:x}", request.lease);
+            let what = format!(
+                "the lock service returned the wrong key {key} for lease {:x}",
+                request.lease
+            );
             judgement.violated(violation(what));
             continue;
         }
@@ -94,10 +97,11 @@ fn replies(
             .and_then(|line| line.place_at(&answer.key, revision));
         match place {
             None => judgement.violated(violation(format!(
-                "the lock service said that {key} holds the lock at revision {revision}, where there is no such key"
+                "the lock service granted the lock to {key} at revision {revision}, but the key did not exist at that revision"
             ))),
             Some(place) if !place.led_at(revision) => judgement.violated(violation(format!(
-                "the lock service said that {key}, created at {}, holds the lock at revision {revision}, where another was first",
+                "the lock service granted the lock to {key} (create revision {}) at revision {revision}, but another key was \
+                 first in the wait queue",
                 place.token
             ))),
             Some(_) => {}
@@ -146,7 +150,7 @@ fn records(judgement: &mut Judgement, witness: &EventLog, locks: &BTreeMap<Strin
 
 fn told(hold: &Hold) -> String {
     format!(
-        "{} {} was client {}'s, with token {}, from {} to {} ms",
+        "{} {} was held by client {} with token {} from {} to {} ms",
         hold.workload,
         hold.name,
         hold.client,
@@ -218,7 +222,7 @@ fn keys_of_holds(
         judgement.count("holds whose end is known", 1);
         if known < hold.until && !deleters.may_have(hold.key.as_bytes(), end, &timing) {
             let what = format!(
-                "{}, but its key was gone at {} ms",
+                "{}, but its key had been deleted by {} ms",
                 told(hold),
                 known / 1_000_000
             );
@@ -245,14 +249,14 @@ fn effects(judgement: &mut Judgement, history: &History) {
         judgement.count("fenced writes accepted", 1);
         if effect.token < *newest {
             judgement.harness_errors.push(format!(
-                "the fenced resource {} took token {} after {newest}",
+                "the fenced resource {} accepted token {} after token {newest}",
                 effect.name, effect.token
             ));
         }
         *newest = effect.token.max(*newest);
         if effect.found != effect.read {
             let what = format!(
-                "client {} with token {} of {} {} read {} from the fenced resource and wrote over {}",
+                "lost update: client {} with token {} of {} {} read {} from the fenced resource, but overwrote {}",
                 effect.client,
                 effect.token,
                 effect.workload,

@@ -12,7 +12,7 @@ use crate::verdict::Judgement;
 pub const CHECKER: &str = "faults";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Every fault of the run shows that it took hold, and that it is gone.";
+const PROMISE: &str = "Every planned fault demonstrably takes effect and is healed.";
 
 /// Text in the proof of a fault whose member refuses to start on corrupted files.
 pub const REFUSED: &str = "it refuses to start";
@@ -27,7 +27,7 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
     for (number, planned) in plan.faults.iter().enumerate() {
         if !faults.contains_key(&number) {
             judgement.inconclusive.push(format!(
-                "fault {number} ({}) of the plan was never made",
+                "planned fault {number} ({}) was never injected",
                 planned.fault.kind()
             ));
         }
@@ -46,7 +46,7 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
                     }
                 }
                 Phase::Unproved(why) => judgement.inconclusive.push(format!(
-                    "fault {number} ({kind}) had no effect that shows: {why}"
+                    "fault {number} ({kind}) had no observable effect: {why}"
                 )),
                 Phase::Healing => {}
                 Phase::Healed(_) => over = true,
@@ -66,7 +66,7 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
             }
         }
         if !over {
-            let error = format!("fault {number} ({kind}) was made and never healed");
+            let error = format!("fault {number} ({kind}) was injected but never healed");
             judgement.harness_errors.push(error);
         }
     }

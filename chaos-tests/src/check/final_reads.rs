@@ -16,7 +16,7 @@ pub const CHECKER: &str = "final reads";
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
-        "Revisions are the same on every member; a healed cluster serves again at every member.",
+        "Revisions are the same on every member, and every member of a healed cluster serves requests again.",
     );
     let last = || history.operations.iter().filter(|op| op.workload == FINAL);
     let mut asked: BTreeMap<Member, BTreeSet<&str>> = BTreeMap::new();
@@ -67,7 +67,7 @@ pub fn judge(history: &History) -> Judgement {
                 .map(|op| op.id);
             judgement.violated(
                 Violation::new(format!(
-                    "member {member} answered no {} after everything was healed",
+                    "member {member} served no {} after all faults were healed",
                     unanswered.iter().copied().collect::<Vec<_>>().join(", no ")
                 ))
                 .by(operations),

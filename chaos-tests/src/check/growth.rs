@@ -15,7 +15,7 @@ use crate::verdict::{Judgement, Violation};
 pub const CHECKER: &str = "growth";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Memory, descriptors, threads and disk stay bounded while the load does.";
+const PROMISE: &str = "Under a bounded load, the usage of memory, file descriptors, threads and disk space stays bounded.";
 
 /// Minimum lifetime after warm-up for a process to be checked.
 const LIFE_MIN: Duration = Duration::from_secs(360);
@@ -122,7 +122,7 @@ pub fn judge(history: &History) -> Judgement {
                 let parts: Vec<String> = parts.iter().map(u64::to_string).collect();
                 let Resource { name, unit, .. } = resource;
                 let what = format!(
-                    "the {name} of m{} grew from {first} to {last}{unit} in {} s, and did not stop: {}",
+                    "the {name} of m{} grew from {first} to {last}{unit} in {} s without levelling off: {}",
                     life.member,
                     (to - from) / 1_000_000_000,
                     parts.join(", ")

@@ -13,8 +13,7 @@ use crate::workload::final_reads::FINAL;
 pub const CHECKER: &str = "hashes";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str =
-    "Revisions are unique, grow by one per changing request, and are the same on every member.";
+const PROMISE: &str = "Revisions are unique, increase by one for each request that changes data, and are the same on every member.";
 
 /// Judges a history. Facts: `state hashes`, `indexes compared`, `HashKV` and `revisions compared`, both
 /// also `under load`, `alarms read`.
@@ -54,7 +53,8 @@ fn states(history: &History, judgement: &mut Judgement) {
         if parted.as_ref().is_none_or(|(before, _)| index < *before) {
             let (other_term, other) = first.said;
             let what = format!(
-                "after index {index} the state of member {} is {hash:016x} (term {term}), that of member {} {other:016x} (term {other_term})",
+                "after index {index} the state hash of member {} is {hash:016x} (term {term}), but that of member {} is \
+                 {other:016x} (term {other_term})",
                 step.member, first.member
             );
             parted = Some((index, Violation::new(what).at(step.at)));
@@ -100,7 +100,7 @@ fn key_spaces(history: &History, judgement: &mut Judgement) {
             continue;
         }
         let what = format!(
-            "the keys at revision {revision}, compacted at {}, hash to {} at member {} and to {} at member {}",
+            "HashKV at revision {revision} (compact revision {}) is {} at member {}, but {} at member {}",
             answer.compact_revision, answer.hash, op.member, first.said, first.member
         );
         judgement.violated(
@@ -132,7 +132,7 @@ fn alarms(history: &History, judgement: &mut Judgement) {
         }
     }
     for (id, (op, at)) in raised {
-        let what = format!("the member with id {id:x} is called corrupt by an alarm");
+        let what = format!("a CORRUPT alarm was raised for member {id:x}");
         judgement.violated(Violation::new(what).by([op]).at(at));
     }
 }

@@ -14,8 +14,8 @@ use crate::verdict::{Judgement, Violation};
 pub const CHECKER: &str = "leaders";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Reads and transactions are linearizable by default: there is at most one leader in a term, and no \
-     member goes back in its term, in what it knows to be committed or in what it has applied while it runs.";
+const PROMISE: &str = "Each term has at most one leader, and the term, commit index and applied index of a running member \
+     never decrease.";
 
 /// One status of a member.
 #[derive(Debug, Clone, Copy)]
@@ -99,7 +99,7 @@ fn one_per_term(said: &[StatusReport], judgement: &mut Judgement) {
             .collect();
         led.extend(claims.keys());
         if let [(one, _), (other, at), ..] = leaders[..] {
-            let what = format!("members {one} and {other} both lead in term {term}");
+            let what = format!("members {one} and {other} are both leader in term {term}");
             judgement.violated(Violation::new(what).at(at));
         }
     }
@@ -164,7 +164,7 @@ fn goes_back(run: &[&&StatusReport]) -> Option<Violation> {
         } else {
             continue;
         };
-        let what = format!("the {what} of member {member} goes back from {before} to {now}");
+        let what = format!("the {what} of member {member} decreased from {before} to {now}");
         return Some(Violation::new(what).at(said.at));
     }
     None

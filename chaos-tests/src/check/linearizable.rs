@@ -47,7 +47,7 @@ pub fn judge_within(history: &History, budget: u64) -> Judgement {
             SearchResult::OutOfSteps => given_up += 1,
             SearchResult::None(operations) => judgement.violated(
                 Violation::new(format!(
-                    "what happened to {} is in no order: none gets past operations {operations:?}",
+                    "the history of {} is not linearizable: no valid order gets past operations {operations:?}",
                     String::from_utf8_lossy(&key)
                 ))
                 .by(operations),
@@ -56,7 +56,7 @@ pub fn judge_within(history: &History, budget: u64) -> Judgement {
     }
     if given_up > 0 {
         judgement.inconclusive.push(format!(
-            "{given_up} keys have more to them than could be searched in {budget} steps each"
+            "the linearizability search for {given_up} keys exceeded its budget of {budget} steps per key"
         ));
     }
     judgement

@@ -22,7 +22,7 @@ pub const CHECKER: &str = "liveness";
 
 /// The guarantee, as shown in reports.
 const PROMISE: &str =
-    "A cluster that nothing stands in the way of has one leader, and every member serves.";
+    "Without faults, the cluster has one leader and every member serves requests.";
 
 /// Time within which a member must respond after the last fault is healed.
 pub(super) const RECOVERY_TIMEOUT: Nanos = 30_000_000_000;
@@ -50,7 +50,7 @@ pub fn judge(history: &History, members: u64) -> Judgement {
         .filter(|op| matches!(op.request, Request::Put(_)));
     let asked: BTreeSet<Member> = writes.map(|op| op.member).collect();
     if asked.is_empty() {
-        let missing = "nobody asked the members to serve in the end";
+        let missing = "no request was sent to the members after the faults were healed";
         judgement.inconclusive.push(missing.into());
         return judgement;
     }
@@ -143,7 +143,7 @@ fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
             let silent = op.returned.saturating_sub(since);
             if silent > RECOVERY_TIMEOUT && unanswered.len() > ATTEMPTS_MIN {
                 let what = format!(
-                    "member {member} answered nothing for {} ms, and no fault stood in its way",
+                    "member {member} did not respond for {} ms, although no fault affected it",
                     silent / 1_000_000
                 );
                 let ids = unanswered.iter().map(|op| op.id);
@@ -171,7 +171,7 @@ fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: 
     let took = answered.saturating_sub(from);
     if took > RECOVERY_TIMEOUT && !fault_spans::stalled(history, from, answered) {
         let what = format!(
-            "member {member} answered {} ms after all faults were gone",
+            "member {member} took {} ms to respond after all faults were healed",
             took / 1_000_000
         );
         judgement.violated(Violation::new(what).at(answered));
@@ -188,17 +188,17 @@ fn agree(closing: &[&Operation], asked: &BTreeSet<Member>, last: i64, judgement:
     }
     for member in asked {
         let Some(status) = statuses.get(member) else {
-            let what = format!("member {member} does not say how it is");
+            let what = format!("member {member} does not report its status");
             judgement.violated(Violation::new(what));
             continue;
         };
         if status.leader == 0 {
-            let what = format!("member {member} knows of no leader, though all faults are gone");
+            let what = format!("member {member} has no leader, although all faults are healed");
             judgement.violated(Violation::new(what));
         }
         let revision = status.header.unwrap_or_default().revision;
         if revision < last {
-            let what = format!("member {member} is at revision {revision}, not at {last}");
+            let what = format!("member {member} is at revision {revision}, expected {last}");
             judgement.violated(Violation::new(what).at_revision(last));
         }
         judgement.count("members that name a leader in the end", 1);
@@ -209,7 +209,7 @@ fn agree(closing: &[&Operation], asked: &BTreeSet<Member>, last: i64, judgement:
             .iter()
             .map(|(member, status)| format!("{member}: {:x}", status.leader))
             .collect();
-        let what = format!("members name different leaders: {}", views.join(", "));
+        let what = format!("members report different leaders: {}", views.join(", "));
         judgement.violated(Violation::new(what));
     }
 }
@@ -238,7 +238,7 @@ fn seen_by_witnesses(
             judgement.count("witnesses that saw the end", 1);
         } else {
             let what = format!(
-                "the witness at member {member} saw everything up to revision {seen}, not to {last}"
+                "the witness at member {member} reached only revision {seen}, expected {last}"
             );
             judgement.violated(Violation::new(what).at_revision(last));
         }

@@ -33,8 +33,7 @@ const VOTER: Value = 2;
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
-        "Who the members are is what acknowledged changes made of it, one after the other; no id comes back; who was \
-         removed serves nobody any more, and ends.",
+        "Membership changes are linearizable, member IDs are never reused, and a removed member stops serving and exits.",
     );
     let operations: Vec<&Operation> = history.operations.iter().filter(is_about_members).collect();
     let mut lists = operations.iter().filter_map(|op| Some((*op, list(op)?)));
@@ -137,7 +136,7 @@ impl Cluster {
         let id = added.member.as_ref().map_or(0, |member| member.id);
         if let Some(before) = self.given.insert(id, operation.id) {
             judgement.violated(
-                Violation::new(format!("id {id:x} was given to two members"))
+                Violation::new(format!("ID {id:x} was assigned to two members"))
                     .by([before, operation.id])
                     .at(operation.returned),
             );
@@ -172,7 +171,7 @@ impl Cluster {
             // A learner may have been promoted before any client saw it.
             let lost = lost.or_else(|| operations.iter().find(|op| is_by(op, None)));
             if lost.is_none() {
-                let what = format!("nobody added member {:x}, which is there", member.id);
+                let what = format!("member {:x} is listed, but was never added", member.id);
                 judgement.violated(Violation::new(what).by([seen.id]).at(seen.returned));
             }
             let by = lost.map_or(seen.id, |op| op.id);
@@ -275,17 +274,19 @@ impl Cluster {
             match search(steps, &mut left) {
                 SearchResult::Order => {}
                 SearchResult::OutOfSteps => {
-                    let what = format!("what was said of member {id:x} takes too long to order");
+                    let what =
+                        format!("the linearizability search for member {id:x} exceeded its budget");
                     judgement.inconclusive.push(what);
                 }
                 SearchResult::None(operations) => {
                     let what = match of {
-                        Attribute::Presence => "whether it is there",
-                        Attribute::Vote => "whether it has a vote",
-                        Attribute::PeerUrl => "where it is reached",
+                        Attribute::Presence => "presence",
+                        Attribute::Vote => "voter status",
+                        Attribute::PeerUrl => "peer URL",
                     };
                     let what = format!(
-                        "what was said of member {id:x}, {what}, is in no order: none gets past operations {operations:?}"
+                        "the history of member {id:x} ({what}) is not linearizable: no valid order gets past operations \
+                         {operations:?}"
                     );
                     judgement.violated(Violation::new(what).by(operations));
                 }
@@ -336,7 +337,7 @@ fn judge_end(
         answer.header().member_id == id && started.is_some_and(|started| op.called > started)
     });
     if let Some((served, _)) = served {
-        let what = format!("member {id:x} was removed, started again, and answered");
+        let what = format!("member {id:x} served a request after it was removed and restarted");
         judgement.violated(
             Violation::new(what)
                 .by([removal.id, served.id])
@@ -367,7 +368,7 @@ fn judge_end(
     });
     let until = next.map_or_else(|| fault_spans::end(history), |step| step.at);
     if ran && !is_hindered && until > limit && ended.is_none_or(|ended| ended > limit) {
-        let what = format!("member {id:x} was removed, and its process went on");
+        let what = format!("member {id:x} was removed, but its process kept running");
         judgement.violated(Violation::new(what).by([removal.id]).at(limit));
     }
 }

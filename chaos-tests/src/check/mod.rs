@@ -55,8 +55,8 @@ pub fn verdict(history: &History, plan: &Plan) -> Verdict {
     let mut judgements = judge_all(history, plan);
     judgements.extend(history.judged.iter().cloned());
     if history.judged.is_empty() {
-        let mut unfinished = Judgement::new("end", "The run came to its end.");
-        let why = "its history breaks off: the run was not made to its end";
+        let mut unfinished = Judgement::new("end", "The run completed.");
+        let why = "the history is truncated, because the run did not complete";
         unfinished.inconclusive.push(why.to_owned());
         judgements.push(unfinished);
     }
@@ -182,7 +182,7 @@ fn compared(by_revision: [Judgement; 2], mut by_order: [Judgement; 2]) -> Vec<Ju
         for judged in &mut by_order {
             for violation in std::mem::take(&mut judged.violations) {
                 judged.harness_errors.push(format!(
-                    "by revisions and in real time all is well, but {}",
+                    "the checkers disagree: the revision and real-time checks passed, but {}",
                     violation.what
                 ));
             }

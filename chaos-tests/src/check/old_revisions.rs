@@ -22,7 +22,7 @@ const FUTURE: &str = "required revision is a future revision";
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
-        "Every revision from the compacted one to the newest can be read; others are refused with the contract's error.",
+        "Every revision from the compact revision to the latest can be read. Other reads fail with the documented error.",
     );
     let floors = CompactionBounds::of(history);
     let known = KnownRevisions::of(history);
@@ -39,7 +39,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
                 // The branch that a transaction did not take reads nothing.
                 let certain = matches!(operation.request, Request::Range(_));
                 (certain && linearizable && *oldest < floor).then(|| {
-                    format!("read revision {oldest}, though history was compacted at {floor}")
+                    format!("read revision {oldest}, although the history was compacted at {floor}")
                 })
             }
             Outcome::Failed(error) if error.message.contains(COMPACTED) => {
@@ -47,7 +47,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
                 let floor = floors.possible(operation.returned);
                 (!compacts_itself && *oldest >= floor).then(|| {
                     format!(
-                        "was refused revision {oldest} as compacted, though history was compacted at {floor} at most"
+                        "failed because revision {oldest} is compacted, although the compact revision was at most {floor}"
                     )
                 })
             }
@@ -56,7 +56,8 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
                 let there = known.before(operation.called);
                 (linearizable && *newest <= there).then(|| {
                     format!(
-                        "was refused revision {newest} as not there yet, though {there} was known before it was called"
+                        "failed because revision {newest} is in the future, although revision {there} was observed before the \
+                         call"
                     )
                 })
             }

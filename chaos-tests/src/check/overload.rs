@@ -18,7 +18,8 @@ use crate::workload::overload::{LARGEST_VALUE, WORKLOAD};
 pub const CHECKER: &str = "overload";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Bad input is refused with the contract's error; no input stops a server.";
+const PROMISE: &str =
+    "Invalid input is rejected with the documented error, and no input crashes a server.";
 
 /// `INVALID_ARGUMENT` from the server's size limit, and `RESOURCE_EXHAUSTED` from gRPC's.
 const TOO_LARGE: [i32; 2] = [3, 8];
@@ -132,7 +133,7 @@ fn others_are_answered(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
         return;
     }
     let what = format!(
-        "of {} calls of other clients under load, {} had no answer in time",
+        "of {} calls by other clients during the overload, {} timed out",
         others.len(),
         unanswered.len()
     );
@@ -164,7 +165,7 @@ fn leaders_stay(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
             continue;
         }
         let what = format!(
-            "under load and nothing else a leader was given up: member {member} leads in term {term}"
+            "load alone caused a leader change: member {member} is the leader of term {term}"
         );
         judgement.violated(Violation::new(what).at(*came));
     }
@@ -182,7 +183,7 @@ fn too_large(op: &Operation, judgement: &mut Judgement) {
     let wrong = |what: String| Violation::new(what).by([op.id]).at(op.returned);
     match &op.outcome {
         Outcome::Ok(_) => judgement.violated(wrong(format!(
-            "member {} took a value of {bytes} bytes, more than any request may have",
+            "member {} accepted a value of {bytes} bytes, which exceeds the request size limit",
             op.member
         ))),
         Outcome::Failed(error) if TOO_LARGE.contains(&error.code) => {
@@ -191,7 +192,7 @@ fn too_large(op: &Operation, judgement: &mut Judgement) {
         // A refused connection is not a response.
         Outcome::Failed(error) if error.code == 14 => {}
         Outcome::Failed(error) => judgement.violated(wrong(format!(
-            "member {} refused a value of {bytes} bytes as {}: {}",
+            "member {} rejected a value of {bytes} bytes with the unexpected code {}: {}",
             op.member, error.code, error.message
         ))),
         Outcome::Unknown(_) => {}

@@ -15,7 +15,8 @@ use crate::workload::lock::LOCK;
 pub const CHECKER: &str = "priorities";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Overload never refuses a renewal or a release, and a store that is full of history still grants locks.";
+const PROMISE: &str = "Renewals and releases are never shed under overload, and a store that is full of history still \
+     grants locks.";
 
 /// Error text for a write under the `NOSPACE` alarm.
 const NO_SPACE: &str = "database space exceeded";
@@ -50,7 +51,7 @@ pub fn judge(history: &History, has_small_quota: bool) -> Judgement {
         if is_wrong {
             let (request, id, member) = (op.request.name(), op.id, op.member);
             let why = &error.message;
-            let what = format!("{request} {id} at member {member} was refused: {why}");
+            let what = format!("{request} {id} at member {member} was rejected: {why}");
             judgement.violated(Violation::new(what).by([id]).at(op.returned));
         }
     }

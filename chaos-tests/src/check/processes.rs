@@ -7,7 +7,8 @@ use crate::verdict::{Judgement, Violation};
 pub const CHECKER: &str = "processes";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Bad input is refused with the contract's error; no input stops a server.";
+const PROMISE: &str =
+    "Invalid input is rejected with the documented error, and no input crashes a server.";
 
 /// Judges a history. Facts: `started`, `ended by a fault`.
 pub fn judge(history: &History) -> Judgement {
@@ -18,7 +19,7 @@ pub fn judge(history: &History) -> Judgement {
             MemberEvent::Started { .. } => judgement.count("started", 1),
             MemberEvent::Ended { expected: true, .. } => judgement.count("ended by a fault", 1),
             MemberEvent::Ended { status, .. } => judgement.violated(
-                Violation::new(format!("m{member} ended by itself: {status}")).at(step.at),
+                Violation::new(format!("m{member} exited unexpectedly: {status}")).at(step.at),
             ),
             MemberEvent::Alarming(line) => {
                 judgement.violated(Violation::new(format!("m{member} logged: {line}")).at(step.at))

@@ -26,8 +26,7 @@ use crate::workload::queue::{CLAIMS, JOBS};
 pub const CHECKER: &str = "queue";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str =
-    "A queue hands each job to one worker at a time and keeps it until acknowledged.";
+const PROMISE: &str = "A queue delivers each job to one worker at a time, and keeps the job until it is acknowledged.";
 
 /// Judges queues.
 pub fn judge(history: &History) -> Judgement {
@@ -167,9 +166,9 @@ impl Judge<'_> {
                     if is_deleted {
                         done.push(job);
                     } else if !enqueued.contains(&job) {
-                        wrong.push(format!("job {job} is there, and nobody put it"));
+                        wrong.push(format!("job {job} is in the queue, but was never enqueued"));
                     } else if self.jobs.insert(job.clone(), revision).is_some() {
-                        wrong.push(format!("job {job} was put again"));
+                        wrong.push(format!("job {job} was enqueued twice"));
                     } else {
                         self.judgement.count("jobs", 1);
                     }
@@ -188,10 +187,14 @@ impl Judge<'_> {
             }
             for job in &done {
                 if self.jobs.remove(job).is_none() {
-                    wrong.push(format!("job {job} was done, and was not there"));
+                    wrong.push(format!(
+                        "job {job} was acknowledged, but was not in the queue"
+                    ));
                 }
                 if !gone.contains(job) {
-                    wrong.push(format!("job {job} left its queue without its claim"));
+                    wrong.push(format!(
+                        "job {job} was removed from its queue, but its claim was not"
+                    ));
                 }
             }
             for job in gone {
@@ -215,10 +218,10 @@ impl Judge<'_> {
     ) -> Vec<String> {
         let mut wrong = Vec::new();
         if self.claims.contains(job) || !is_created {
-            wrong.push(format!("job {job} was claimed while it was claimed"));
+            wrong.push(format!("job {job} was claimed by two workers at once"));
         }
         match self.jobs.get(job) {
-            None => wrong.push(format!("job {job} was claimed and is not there")),
+            None => wrong.push(format!("job {job} was claimed, but was not in the queue")),
             Some(came) => {
                 let (queue, priority) = place(job);
                 let better = self.jobs.iter().find(|(other, at)| {
@@ -232,7 +235,8 @@ impl Judge<'_> {
                 });
                 if let Some((better, at)) = better {
                     wrong.push(format!(
-                        "job {job} of revision {came} was claimed at {revision}, when {better} of revision {at} was free"
+                        "job {job} (enqueued at revision {came}) was claimed out of order at revision {revision}, while \
+                         {better} (enqueued at revision {at}) was available"
                     ));
                 }
                 self.judgement.count("claims judged for order", 1);
@@ -299,12 +303,12 @@ impl Judge<'_> {
             if asked.step == Step::Acknowledges {
                 self.judgement.count("acknowledgements", 1);
                 if let Some(before) = done.insert(&asked.job, asked.op.id) {
-                    let what = format!("job {} was done twice", asked.job);
+                    let what = format!("job {} was completed twice", asked.job);
                     self.judgement.violated(violation(what).by([before]));
                 }
             }
             if revision > witness.end() {
-                let why = "answers are newer than the last event that a witness saw".to_owned();
+                let why = "responses are newer than the last event that a witness saw".to_owned();
                 if !self.judgement.inconclusive.contains(&why) {
                     self.judgement.inconclusive.push(why);
                 }
@@ -323,7 +327,7 @@ impl Judge<'_> {
             });
             if !is_there {
                 let what = format!(
-                    "{:?} of job {} was acknowledged and did not happen",
+                    "the step {:?} of job {} was acknowledged, but did not take effect",
                     asked.step, asked.job
                 );
                 self.judgement.violated(violation(what));

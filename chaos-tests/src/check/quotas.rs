@@ -25,7 +25,8 @@ use crate::verdict::{Judgement, Violation};
 pub const CHECKER: &str = "quotas";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Usage never exceeds a quota. Only a write that would exceed one is refused, and it has no effect.";
+const PROMISE: &str = "Usage never exceeds a quota. Only a write that would exceed a quota is rejected, and a rejected \
+     write has no effect.";
 
 /// The live keys under any quota, each with the size of its key and value.
 type Sizes = BTreeMap<Bytes, u64>;
@@ -113,9 +114,9 @@ pub fn judge(history: &History) -> Judgement {
                 });
                 let mut values = values(&op.request).into_iter();
                 if !is_justified {
-                    format!("was refused although it fit: {}", error.message)
+                    format!("was rejected although it fit the quota: {}", error.message)
                 } else if values.any(|value| written.contains(value)) {
-                    "was refused, but its value was written".to_owned()
+                    "was rejected, but its value was written".to_owned()
                 } else {
                     continue;
                 }
@@ -129,7 +130,7 @@ pub fn judge(history: &History) -> Judgement {
                 if during(op, &states, &timing).any(is_exact) {
                     continue;
                 }
-                "reported limits or a usage that no revision during the call had".to_owned()
+                "reported limits or usage that match no revision during the call".to_owned()
             }
             _ => continue,
         };

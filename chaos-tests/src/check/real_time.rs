@@ -25,8 +25,8 @@ const ENOUGH: usize = 10;
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
-        "Reads and transactions are linearizable by default; serializable reads are never ahead and never go back on \
-         one member.",
+        "Reads and transactions are linearizable by default. Serializable reads never see a future revision, and are \
+         monotonic on each member.",
     );
     against_the_floor(history, &mut judgement);
     per_member(history, &mut judgement);
@@ -41,7 +41,7 @@ fn against_the_floor(history: &History, judgement: &mut Judgement) {
         let revision = answer.header().revision;
         let floor = known.before(operation.called);
         let (fact, kept, what) = match effects::kind(operation) {
-            Some(Kind::Write) => ("writes ordered", revision > floor, "made"),
+            Some(Kind::Write) => ("writes ordered", revision > floor, "wrote"),
             Some(Kind::Read) => (READS, revision >= floor, "read"),
             Some(Kind::SerializableRead) | None => continue,
         };
@@ -56,8 +56,8 @@ fn against_the_floor(history: &History, judgement: &mut Judgement) {
                 .map(|(op, _)| op.id);
             judgement.violated(
                 Violation::new(format!(
-                    "{} {} of client {} {what} revision {revision} at member {}, though revision {floor} was known \
-                     before it was called",
+                    "{} {} of client {} {what} revision {revision} at member {}, although revision {floor} was observed \
+                     before the call",
                     operation.request.name(),
                     operation.id,
                     operation.client,
@@ -151,21 +151,21 @@ fn per_member(history: &History, judgement: &mut Judgement) {
                 let mut wrong = Vec::new();
                 if header.revision < revision {
                     wrong.push(format!(
-                        "revision went back from {revision} to {}",
+                        "revision decreased from {revision} to {}",
                         header.revision
                     ));
                 }
                 if header.raft_term < term {
                     wrong.push(format!(
-                        "term went back from {term} to {}",
+                        "term decreased from {term} to {}",
                         header.raft_term
                     ));
                 }
                 if shown.member_id != 0 && shown.member_id != header.member_id {
-                    wrong.push(format!("id changed to {:x}", header.member_id));
+                    wrong.push(format!("member ID changed to {:x}", header.member_id));
                 }
                 if cluster != 0 && cluster != header.cluster_id {
-                    wrong.push(format!("cluster changed to {:x}", header.cluster_id));
+                    wrong.push(format!("cluster ID changed to {:x}", header.cluster_id));
                 }
                 for wrong in wrong {
                     judgement.violated(

@@ -41,14 +41,20 @@ pub fn range(
     answer: &pb::RangeResponse,
 ) -> Result<(), String> {
     if model.count != answer.count {
-        return Err(format!("counts {}, not {}", answer.count, model.count));
+        return Err(format!(
+            "has count {}, expected {}",
+            answer.count, model.count
+        ));
     }
     if model.more != answer.more {
-        return Err(format!("says more = {}, not {}", answer.more, model.more));
+        return Err(format!(
+            "has more = {}, expected {}",
+            answer.more, model.more
+        ));
     }
     if !kvs_agree(request, &model.kvs, &answer.kvs, model.more) {
         return Err(format!(
-            "is {}, not {}",
+            "has {}, expected {}",
             all_told(&answer.kvs),
             all_told(&model.kvs)
         ));
@@ -108,7 +114,7 @@ pub fn put(model: &pb::PutResponse, answer: &pb::PutResponse) -> Result<(), Stri
         return Ok(());
     }
     Err(format!(
-        "says it was {} before, not {}",
+        "has the previous value {}, expected {}",
         one_told(answer.prev_kv.as_ref()),
         one_told(model.prev_kv.as_ref())
     ))
@@ -120,11 +126,14 @@ pub fn delete_range(
     answer: &pb::DeleteRangeResponse,
 ) -> Result<(), String> {
     if model.deleted != answer.deleted {
-        return Err(format!("deleted {}, not {}", answer.deleted, model.deleted));
+        return Err(format!(
+            "reports {} deleted keys, expected {}",
+            answer.deleted, model.deleted
+        ));
     }
     if model.prev_kvs != answer.prev_kvs {
         return Err(format!(
-            "says it deleted {}, not {}",
+            "has the previous values {}, expected {}",
             all_told(&answer.prev_kvs),
             all_told(&model.prev_kvs)
         ));
@@ -140,14 +149,14 @@ pub fn txn(
 ) -> Result<(), String> {
     if model.succeeded != answer.succeeded {
         return Err(format!(
-            "took the branch of {}, not of {}",
+            "took the {} branch, expected the {} branch",
             word(answer.succeeded),
             word(model.succeeded)
         ));
     }
     if model.responses.len() != answer.responses.len() {
         return Err(format!(
-            "has {} answers, not {}",
+            "has {} responses, expected {}",
             answer.responses.len(),
             model.responses.len()
         ));
@@ -175,9 +184,9 @@ pub fn txn(
                 Some(OpAnswer::ResponseTxn(model)),
                 Some(OpAnswer::ResponseTxn(answer)),
             ) => txn(request, model, answer),
-            _ => Err("is of another kind than what was asked".into()),
+            _ => Err("has a response type that does not match the request".into()),
         };
-        agreed.map_err(|how| format!("operation {number} of it {how}"))?;
+        agreed.map_err(|how| format!("has a result for its operation {number} that {how}"))?;
     }
     Ok(())
 }
@@ -199,6 +208,6 @@ pub fn answer(request: &Request, model: &Answer, answer: &Answer) -> Result<(), 
         (Request::Txn(request), Answer::Txn(model), Answer::Txn(answer)) => {
             txn(request, model, answer)
         }
-        _ => Err("is of another kind than what was asked".into()),
+        _ => Err("has a response type that does not match the request".into()),
     }
 }

@@ -28,14 +28,14 @@ pub fn judge(history: &History) -> Judgement {
     let witness = event_log::gather(history);
     let mut judgement = Judgement::new(
         CHECKER,
-        "A write answered OK is never lost; a write whose answer was lost is either wholly there or not at all. \
-         Revisions are unique, grow by one per changing request, and are the same on every member.",
+        "An acknowledged write is never lost, and a write with an unknown outcome is applied either completely or not at all. \
+         Revisions are unique, increase by one for each request that changes data, and are the same on every member.",
     );
     judgement.violations.extend(witness.violations.clone());
     judgement.count("witness events", witness.events);
     judgement.count("revisions", witness.revisions.len());
     if witness.witnesses == 0 {
-        judgement.inconclusive.push("there was no witness".into());
+        judgement.inconclusive.push("the run had no witness".into());
     }
     judgement.inconclusive.extend(witness.lost.clone());
 
@@ -63,7 +63,7 @@ fn claims<'a>(
         if let [first, second, ..] = claiming[..] {
             judgement.violated(
                 Violation::new(format!(
-                    "revision {revision} was given to {} writes, among them {} and {}",
+                    "revision {revision} was assigned to {} writes, including {} and {}",
                     claiming.len(),
                     named(first),
                     named(second)
@@ -129,8 +129,10 @@ impl<'a> Replay<'a> {
         }
         for (revision, claiming) in self.claims.range(..=1) {
             self.judgement.violated(
-                Violation::new(format!("writes were acknowledged at revision {revision}"))
-                    .by(claiming.iter().map(|op| op.id)),
+                Violation::new(format!(
+                    "writes were acknowledged with the invalid revision {revision}"
+                ))
+                .by(claiming.iter().map(|op| op.id)),
             );
         }
         self.settle(witness);
@@ -169,7 +171,7 @@ impl<'a> Replay<'a> {
                 let said = event.prev_kv.as_ref().map(told);
                 self.judgement.violated(
                     Violation::new(format!(
-                        "an event of revision {} says that before it there was {}, not {}",
+                        "an event at revision {} has the previous value {}, expected {}",
                         base + 1,
                         said.unwrap_or_default(),
                         before.map_or_else(|| "nothing".into(), told)
@@ -181,16 +183,16 @@ impl<'a> Replay<'a> {
             }
             let wrong = if is_put(event) {
                 let now = draft.set(&kv.key, kv.value.clone(), kv.lease);
-                (now != kv).then(|| format!("{}, not {}", told(&kv), told(&now)))
+                (now != kv).then(|| format!("{}, expected {}", told(&kv), told(&now)))
             } else if draft.remove(&kv.key).is_none() {
                 let key = String::from_utf8_lossy(&kv.key);
-                Some(format!("the deletion of {key}, which was not there"))
+                Some(format!("the deletion of {key}, which did not exist"))
             } else {
                 None
             };
             if let Some(wrong) = wrong {
                 self.judgement.violated(
-                    Violation::new(format!("an event of revision {} is {wrong}", base + 1))
+                    Violation::new(format!("an event at revision {} is {wrong}", base + 1))
                         .seen_by(seen.watcher)
                         .at_revision(base + 1)
                         .at(seen.at),
@@ -210,12 +212,14 @@ impl<'a> Replay<'a> {
                     response_match::answer(&claim.request, &model, answer).err()
                 } else {
                     Some(format!(
-                        "is not what made it: that is {}",
+                        "does not match the events of that revision: {}",
                         event_log::told(&seen.events)
                     ))
                 }
             }
-            (Some(Err(refusal)), _) => Some(format!("had to be refused there: {refusal:?}")),
+            (Some(Err(refusal)), _) => {
+                Some(format!("should have failed at that revision: {refusal:?}"))
+            }
             _ => None,
         };
         if let Some(wrong) = wrong {
@@ -278,7 +282,7 @@ impl<'a> Replay<'a> {
                 let keys = all.filter(|kv| kv.lease == revoke.id);
                 let keys: Vec<_> = keys.map(|kv| String::from_utf8_lossy(&kv.key)).collect();
                 hints += &format!(
-                    "; operation {} revoked lease {:x} and was answered with it: the lease had {}",
+                    "; operation {} revoked lease {:x} at this revision, and the lease had {}",
                     operation.id,
                     revoke.id,
                     if keys.is_empty() {
@@ -298,9 +302,10 @@ impl<'a> Replay<'a> {
                 Outcome::Ok(answer) => {
                     format!("was acknowledged at revision {}", answer.header().revision)
                 }
-                Outcome::Failed(_) => "was refused".into(),
+                Outcome::Failed(_) => "failed".into(),
                 Outcome::Unknown(_) => {
-                    "had an unknown outcome, and cannot have done this then or twice".into()
+                    "had an unknown outcome, but cannot have taken effect at this time, or twice"
+                        .into()
                 }
             };
             hints += &format!(
@@ -348,13 +353,13 @@ fn compare_answers(history: &History, model: &Model, judgement: &mut Judgement) 
         let wrong = match effects::evaluate(&operation.request, &mut draft) {
             Some(Ok(_)) if revision < 1 => Some("has no revision".into()),
             Some(Ok(model)) => response_match::answer(&operation.request, &model, answer).err(),
-            Some(Err(refusal)) => Some(format!("had to be refused there: {refusal:?}")),
+            Some(Err(refusal)) => Some(format!("should have failed at that revision: {refusal:?}")),
             None => None,
         };
         if let Some(wrong) = wrong {
             judgement.violated(
                 Violation::new(format!(
-                    "the answer to {} at revision {revision} {wrong}",
+                    "the response to {} at revision {revision} {wrong}",
                     named(operation)
                 ))
                 .by([operation.id])
@@ -365,7 +370,7 @@ fn compare_answers(history: &History, model: &Model, judgement: &mut Judgement) 
     }
     if later > 0 {
         judgement.inconclusive.push(format!(
-            "{later} reads are of revisions after {}, where the witnesses' log ends",
+            "{later} reads returned revisions after {}, where the witnesses' log ends",
             model.revision()
         ));
     }

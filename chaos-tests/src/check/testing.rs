@@ -11,7 +11,7 @@ use crate::history::{
 use crate::plan::{Plan, Server};
 use crate::workload::kv_ops::put;
 
-/// A plan of which nothing matters.
+/// A placeholder plan.
 pub fn plan() -> Plan {
     Plan {
         name: "a test".into(),
@@ -25,7 +25,7 @@ pub fn plan() -> Plan {
     }
 }
 
-/// The header of an answer of `member`.
+/// A response header from `member`.
 pub fn header(member: Member, revision: i64) -> pb::ResponseHeader {
     pb::ResponseHeader {
         cluster_id: 0xc,
@@ -81,7 +81,7 @@ pub fn put_acknowledged(revision: i64, returned: Nanos) -> Operation {
     operation("register", 1, 0..returned, put("a", "", 0), outcome)
 }
 
-/// A step of the first fault of a plan, which is about the first member.
+/// A step of the first fault of a plan, which targets the first member.
 pub fn fault(kind: &str, at: Nanos, phase: Phase) -> Record {
     Record::Fault(FaultStep {
         fault: 0,

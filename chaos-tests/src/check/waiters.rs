@@ -25,8 +25,8 @@ const SOON: Duration = Duration::from_secs(5);
 pub const CHECKER: &str = "waiters";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "Waiters are served in create-revision order; a crashed or cancelled waiter leaves no key behind and \
-                       wakes only its successor.";
+const PROMISE: &str = "Waiters are served in create-revision order. A crashed or cancelled waiter leaves no key behind, and \
+     wakes only its successor.";
 
 /// Judges the waiters of all locks and elections.
 pub fn judge(history: &History) -> Judgement {
@@ -54,7 +54,7 @@ pub fn judge(history: &History) -> Judgement {
                 if !creators.may_have(&place.key, place.token, &timing) {
                     let key = String::from_utf8_lossy(&place.key);
                     let what =
-                        format!("{key} came to stand in line, and nobody asked for that then");
+                        format!("{key} joined the wait queue, but no request was in flight for it");
                     let at = timing.known(place.token);
                     judgement.violated(Violation::new(what).at_revision(place.token).at(at));
                 }
@@ -100,7 +100,7 @@ fn turns(
         judgement.count("turns", 1);
         let Some(place) = line.place(hold.key.as_bytes(), hold.token) else {
             let what = format!(
-                "{} {} was held by {} with token {}, which there never was",
+                "{} {} was held by {} with token {}, but no such key ever existed",
                 workload, hold.name, hold.key, hold.token
             );
             judgement.violated(Violation::new(what).at_revision(hold.token).at(hold.from));
@@ -130,7 +130,7 @@ fn turns(
                 hold.token, hold.name
             ),
             None => format!(
-                "token {} of {workload} {} was served and never was first",
+                "token {} of {workload} {} was served without ever heading the wait queue",
                 hold.token, hold.name
             ),
         };
@@ -167,7 +167,7 @@ fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Waiter, timing: 
     judgement.count(fact, usize::from(is_judged));
     if is_there_until > late {
         let what = format!(
-            "{} was first for {} ms, and its wait was not over",
+            "{} was first in the wait queue for {} ms without being granted",
             String::from_utf8_lossy(&place.key),
             (is_there_until - from) / 1_000_000
         );
@@ -203,7 +203,7 @@ fn taken_away(
     let there = place.end.map_or(end, |end| timing.not_before(end));
     if there > until {
         let what = format!(
-            "{} was still there {} ms after its wait was given up",
+            "{} still existed {} ms after its wait was cancelled",
             String::from_utf8_lossy(&place.key),
             (there - op.returned) / 1_000_000
         );

@@ -213,7 +213,8 @@ impl Login {
         match AuthClient::new(channel).authenticate(request).await {
             Ok(answer) => {
                 let token = HeaderValue::try_from(answer.into_inner().token);
-                let token = token.map_err(|_| Status::internal("the token is no text"))?;
+                let token =
+                    token.map_err(|_| Status::internal("the auth token is not valid ASCII"))?;
                 tokens.lock().insert(self.user.clone(), token.clone());
                 Ok(Some(token))
             }

@@ -270,7 +270,7 @@ pub struct WatchStep {
     pub step: WatchEvent,
 }
 
-/// What happened on a watch.
+/// An event in the life of a watch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WatchEvent {

@@ -43,7 +43,7 @@ impl Cgroup {
         group.remove();
         for directory in group.directories() {
             let made = fs::create_dir(directory);
-            made.with_context(|| format!("no control group {}", directory.display()))?;
+            made.with_context(|| format!("cannot create the cgroup {}", directory.display()))?;
         }
         Ok(group)
     }
@@ -90,7 +90,8 @@ impl Cgroup {
         } else {
             "memory.usage_in_bytes"
         };
-        value(&self.memory.join(file), "").with_context(|| format!("no number in {file}"))
+        value(&self.memory.join(file), "")
+            .with_context(|| format!("{file} does not contain a number"))
     }
 
     /// Limits memory to a number of bytes, or removes the limit.

@@ -70,7 +70,7 @@ pub fn missing(server: &Path) -> Option<String> {
     // Go programs and static executables bypass the C library, so libfaketime cannot intercept them.
     if memmem::find(&program, b"Go buildinf:").is_some() {
         return Some(
-            "a server written in Go asks the kernel for the time, past libfaketime".into(),
+            "a server written in Go bypasses libfaketime, because it reads the time directly from the kernel".into(),
         );
     }
     // A dynamically linked executable names its loader near its start.

@@ -102,7 +102,7 @@ impl Cluster {
             };
             let disk = Disk::make(&home.join("disk"), kind)
                 .await
-                .with_context(|| format!("cannot make a disk for m{member}"))?;
+                .with_context(|| format!("cannot create a disk for m{member}"))?;
             let moved = clock::is_moved_by(plan) && clock::missing(server).is_none();
             let clock = moved.then(|| Clock::make(&home)).transpose()?;
             let mut arguments = arguments(plan, member, known);
@@ -142,7 +142,7 @@ impl Cluster {
         for node in &self.nodes {
             if !node.answers(START_TIMEOUT).await {
                 bail!(
-                    "m{} does not serve{}: {}",
+                    "m{} is not ready{}: {}",
                     node.member,
                     ended(node.member, recorder),
                     node.last_log_line()
@@ -179,7 +179,7 @@ impl Cluster {
                     MachineAction::Join(added) => {
                         let id = added.member.unwrap_or_default().id;
                         if let Err(error) = node.join(id).await {
-                            panic!("cannot put a new member on m{member}: {error:#}");
+                            panic!("cannot start a new member on m{member}: {error:#}");
                         }
                     }
                 }
@@ -321,7 +321,7 @@ fn ended(member: Member, recorder: &Recorder) -> String {
                 member: whose,
                 event: MemberEvent::Ended { status, .. },
                 ..
-            }) if *whose == member => Some(format!(", for it ended ({status})")),
+            }) if *whose == member => Some(format!(", because it exited ({status})")),
             _ => None,
         });
         ends.next().unwrap_or_default()
@@ -340,7 +340,7 @@ async fn ensure_planted(member: Member, mutant: &str) -> Result<()> {
     });
     ensure!(
         in_effect,
-        "m{member} is no build that has `{mutant}` planted"
+        "m{member} was not built with the mutant `{mutant}`"
     );
     Ok(())
 }

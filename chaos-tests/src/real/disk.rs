@@ -26,7 +26,7 @@ const KEPT: &[u8] = b"kept";
 pub fn missing(sandbox: Sandbox, kind: DiskKind) -> Option<String> {
     let make = mkfs(kind)?;
     if !sandbox.privileged() {
-        return Some("only root may mount disks".into());
+        return Some("mounting disks requires root".into());
     }
     program(make).err()
 }
@@ -194,5 +194,6 @@ impl Disk {
 }
 
 fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("paths of a run have to be UTF-8")
+    path.to_str()
+        .context("the paths of a run must be valid UTF-8")
 }

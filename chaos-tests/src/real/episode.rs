@@ -65,16 +65,16 @@ pub async fn play(
     directory: &Path,
 ) -> Result<Verdict> {
     fs::create_dir_all(directory)
-        .with_context(|| format!("cannot make {}", directory.display()))?;
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     let directory = fs::canonicalize(directory)?;
     let is_lost = EMPTY_INSIDE.iter().any(|own| directory.starts_with(own));
     ensure!(
         !is_lost,
-        "{} would end with the run, which has a directory of its own there: keep it elsewhere",
+        "the sandbox mounts a temporary file system over {}, so the results would be lost: choose another output directory",
         directory.display()
     );
     let server = fs::canonicalize(server)
-        .with_context(|| format!("there is no server at {}", server.display()))?;
+        .with_context(|| format!("server executable not found: {}", server.display()))?;
     clear(&directory).with_context(|| format!("cannot empty {}", directory.display()))?;
     write_json(&directory.join("plan.json"), plan)?;
     let recorder = Recorder::begin();
@@ -91,7 +91,7 @@ pub async fn play(
         let harness = drive(plan, &cluster, &recorder, &progress).await;
         recorder.add(Record::Judged(harness));
     }
-    let cluster = Arc::into_inner(cluster).context("somebody still works on the cluster")?;
+    let cluster = Arc::into_inner(cluster).context("the cluster is still in use")?;
     let judged = async {
         recorder.save(&directory.join("history.jsonl"))?;
         began?;
@@ -129,7 +129,7 @@ async fn drive(
     recorder: &Recorder,
     progress: &Progress,
 ) -> Judgement {
-    let mut harness = Judgement::new("harness", "The run went as planned.");
+    let mut harness = Judgement::new("harness", "The harness executed the plan without errors.");
     let errors = &mut harness.harness_errors;
     let (stop, stopped) = watch::channel(false);
     let (over, is_over) = watch::channel(false);
@@ -146,7 +146,7 @@ async fn drive(
         machines: cluster.machines(),
     };
     if plan.has_users() && !users::set_up(&context).await {
-        errors.push("users could not be set up".to_owned());
+        errors.push("cannot set up the users".to_owned());
     }
     let mut witnesses = Witnesses::start(&context);
     let (mut changes, mut loads) = workload::start_in_two_groups(plan, &context, is_over.clone());
@@ -185,11 +185,11 @@ async fn drive(
     over.send_replace(true);
     while let Some(fault) = faults.join_next().await {
         if let Err(error) = fault {
-            errors.push(format!("a fault crashed: {error}"));
+            errors.push(format!("a fault injector panicked: {error}"));
         }
     }
     if let Err(error) = heal(cluster).await {
-        errors.push(format!("cannot heal everything: {error:#}"));
+        errors.push(format!("cannot heal all faults: {error:#}"));
     }
     join_workloads(&mut changes, errors).await;
     recover(cluster).await;
@@ -217,7 +217,7 @@ async fn drive(
         node.scan_log();
     }
     if interrupted {
-        let why = "it was interrupted before its time";
+        let why = "the run was interrupted";
         harness.inconclusive.push(why.to_owned());
     }
     harness
@@ -228,7 +228,7 @@ async fn join_workloads(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
     let winding_up = async {
         while let Some(load) = loads.join_next().await {
             if let Err(error) = load {
-                errors.push(format!("a workload crashed: {error}"));
+                errors.push(format!("a workload panicked: {error}"));
             }
         }
     };
@@ -237,7 +237,7 @@ async fn join_workloads(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
         .is_err()
     {
         errors.push(format!(
-            "a workload goes on {STOP_TIMEOUT:?} after it was to end"
+            "a workload is still running {STOP_TIMEOUT:?} after it was told to stop"
         ));
     }
 }
@@ -283,7 +283,7 @@ pub async fn judge(history: History, plan: &Plan) -> Verdict {
     let judged = plan.clone();
     let verdict = run_with_timeout(CHECK_TIMEOUT, move || check::verdict(&history, &judged)).await;
     verdict.unwrap_or_else(|why| {
-        let mut checkers = Judgement::new("checkers", "Every checker comes to an end.");
+        let mut checkers = Judgement::new("checkers", "Every checker terminates.");
         checkers.harness_errors.push(why);
         Verdict::of(vec![checkers], &plan.gates)
     })
@@ -297,8 +297,8 @@ async fn run_with_timeout<T: Send + 'static>(
     let (done, is_done) = oneshot::channel();
     thread::spawn(move || done.send(work()));
     match tokio::time::timeout(limit, is_done).await {
-        Ok(done) => done.map_err(|_| "a checker crashed; standard error says why".to_owned()),
-        Err(_) => Err(format!("a checker has come to no end after {limit:?}")),
+        Ok(done) => done.map_err(|_| "a checker panicked; see standard error".to_owned()),
+        Err(_) => Err(format!("a checker did not finish within {limit:?}")),
     }
 }
 
@@ -321,9 +321,9 @@ mod tests {
     async fn a_checker_that_hangs_or_crashes_comes_to_a_verdict_of_its_own() {
         let (_never, waits) = std::sync::mpsc::channel::<()>();
         let hangs = run_with_timeout(Duration::ZERO, move || waits.recv()).await;
-        assert!(hangs.unwrap_err().contains("no end"));
+        assert!(hangs.unwrap_err().contains("did not finish"));
         let crashes: Result<(), String> =
             run_with_timeout(CHECK_TIMEOUT, || panic!("as planted")).await;
-        assert!(crashes.unwrap_err().contains("crashed"));
+        assert!(crashes.unwrap_err().contains("panicked"));
     }
 }

@@ -17,10 +17,10 @@ pub struct Capability {
 
 /// External tools and their purposes.
 const PROGRAMS: [(&str, &str); 13] = [
-    ("unshare", "namespaces of its own"),
-    ("nsenter", "members in them"),
+    ("unshare", "creating namespaces"),
+    ("nsenter", "running members in namespaces"),
     ("ip", "networks"),
-    ("nft", "cuts, loss and duplication"),
+    ("nft", "partitions, packet loss and duplication"),
     ("tc", "slow links"),
     ("iptables", "delays"),
     ("ss", "resets"),
@@ -29,7 +29,7 @@ const PROGRAMS: [(&str, &str); 13] = [
     ("mkfs.xfs", "XFS disks"),
     ("xfs_io", "power cuts"),
     ("fsfreeze", "hung disks"),
-    ("strace", "slow and failing syncs"),
+    ("strace", "slow and failing fsyncs"),
 ];
 
 /// Finds `name` in `$PATH`, `/usr/sbin` or `/sbin`.
@@ -45,7 +45,9 @@ pub fn program(name: &str) -> Result<PathBuf, String> {
         .ok_or_else(|| {
             let needed = PROGRAMS.iter().find(|(program, _)| *program == name);
             match needed {
-                Some((_, purpose)) => format!("{name} is not installed, which {purpose} need"),
+                Some((_, purpose)) => {
+                    format!("{name} is not installed; it is required for {purpose}")
+                }
                 None => format!("{name} is not installed"),
             }
         })

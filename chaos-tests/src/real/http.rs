@@ -45,7 +45,13 @@ async fn send(member: Member, method: &str, path: &str, headers: &str) -> Result
         anyhow::Ok(answer)
     };
     let answer = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await??;
-    let (head, body) = answer.split_once("\r\n\r\n").context("no answer of HTTP")?;
-    let status = head.split(' ').nth(1).context("no status")?.parse()?;
+    let (head, body) = answer
+        .split_once("\r\n\r\n")
+        .context("invalid HTTP response")?;
+    let status = head
+        .split(' ')
+        .nth(1)
+        .context("the HTTP response has no status code")?
+        .parse()?;
     Ok((status, body.to_owned()))
 }

@@ -63,8 +63,10 @@ fn hear(signal: Signal) {
     REQUESTS.send_replace(before.saturating_add(1));
     if !is_child() && !host::in_sandbox() {
         let what = match before {
-            0 => "It ends early, and judges what was seen. Once more, and it ends at once.",
-            _ => "It ends at once.",
+            0 => {
+                "Interrupted: stopping the run and checking its partial history. Interrupt again to exit immediately."
+            }
+            _ => "Interrupted: exiting immediately.",
         };
         // Standard error may be closed.
         let _ = writeln!(io::stderr(), "\n{what}");
@@ -107,7 +109,7 @@ pub fn end_with_parent() -> io::Result<()> {
     if std::os::unix::process::parent_id().to_string() == parent {
         Ok(())
     } else {
-        Err(io::Error::other("the process that had this done has ended"))
+        Err(io::Error::other("the parent process has exited"))
     }
 }
 
@@ -122,7 +124,7 @@ pub fn run_child(command: &mut Command) -> io::Result<ExitStatus> {
     mark_as_child(command).process_group(0).stdin(Stdio::null());
     let mut under_way = UNDER_WAY.lock();
     if is_requested() {
-        return Err(io::Error::other("it was interrupted"));
+        return Err(io::Error::other("interrupted"));
     }
     let mut part = command.spawn()?;
     let pid = Pid::from_raw(part.id().cast_signed());

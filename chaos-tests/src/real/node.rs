@@ -192,7 +192,7 @@ impl Node {
 
     /// Starts a process; does not wait until it serves. Returns its id.
     pub fn start(&self) -> Result<u32> {
-        anyhow::ensure!(!self.runs(), "m{} runs already", self.member);
+        anyhow::ensure!(!self.runs(), "m{} is already running", self.member);
         let log = OpenOptions::new()
             .create(true)
             .append(true)
@@ -233,8 +233,8 @@ impl Node {
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("cannot start m{}", self.member))?;
-        let id = child.id().context("it ended at once")?;
-        let pid = Pid::from_raw(id.cast_signed()).context("it has no process id")?;
+        let id = child.id().context("the process exited immediately")?;
+        let pid = Pid::from_raw(id.cast_signed()).context("invalid process ID")?;
         let (expected, crashes) = <(Arc<AtomicBool>, Arc<AtomicBool>)>::default();
         let (end, ended) = watch::channel(false);
         let process = Process {

@@ -75,7 +75,7 @@ pub async fn missing(sandbox: Sandbox, name: &str) -> Option<String> {
         "slow and failing syncs" => traced_syncs().await,
         "clocks" => clocks().await,
         "descriptor limits" => Ok(()),
-        _ => Err(anyhow!("nothing of this name is known")),
+        _ => Err(anyhow!("unknown capability")),
     };
     tried.err().map(|error| format!("{error:#}"))
 }
@@ -92,11 +92,11 @@ async fn cuts() -> Result<()> {
     let seen = udp_probe::send(FIRST, SECOND, PING).await?;
     ensure!(
         seen.arrived == 0 && rule.hits().await? > 0,
-        "a cut has no effect"
+        "a partition has no effect"
     );
     rule.remove().await?;
     let seen = udp_probe::send(FIRST, SECOND, PING).await?;
-    ensure!(seen.arrived > 0, "a cut does not heal");
+    ensure!(seen.arrived > 0, "a partition does not heal");
     Ok(())
 }
 
@@ -107,7 +107,7 @@ async fn repeats() -> Result<()> {
         ..PING
     };
     let seen = udp_probe::send(FIRST, SECOND, burst).await?;
-    ensure!(seen.again > 0, "packets do not come twice");
+    ensure!(seen.again > 0, "packets are not duplicated");
     Ok(())
 }
 
@@ -116,7 +116,7 @@ async fn delays() -> Result<()> {
     let shaper = Shaper::install(delay, Duration::ZERO, seed::stream(0, "probe")).await?;
     let seen = udp_probe::send(FIRST, SECOND, PING).await?;
     shaper.remove().await?;
-    ensure!(seen.median() >= delay, "packets are not late");
+    ensure!(seen.median() >= delay, "packets are not delayed");
     Ok(())
 }
 
@@ -135,7 +135,10 @@ async fn resets() -> Result<()> {
     let _connection = TcpStream::connect(address).await?;
     let port = format!("( dport = :{} )", address.port());
     let gone = run("ss", &["-K", "-H", "-tn", "state", "established", &port]).await?;
-    ensure!(!gone.is_empty(), "the kernel ends no connections of others");
+    ensure!(
+        !gone.is_empty(),
+        "the kernel cannot reset the connections of other processes"
+    );
     Ok(())
 }
 
@@ -145,7 +148,7 @@ async fn on_a_disk<F: Future<Output = Result<()>>>(
     kind: DiskKind,
     what: impl FnOnce(Disk) -> F,
 ) -> Result<()> {
-    ensure!(sandbox.privileged(), "only root may mount disks");
+    ensure!(sandbox.privileged(), "mounting disks requires root");
     let home = tempfile::tempdir()?;
     let disk = Disk::make(&home.path().join("mount"), kind).await?;
     what(disk.context("no disk")?).await
@@ -155,7 +158,7 @@ async fn cut_power(disk: Disk) -> Result<()> {
     disk.cut_power().await?;
     let probe = fs::write(disk.path().join("probe"), "");
     disk.unmount().await?;
-    ensure!(probe.is_err(), "the filesystem goes on");
+    ensure!(probe.is_err(), "the file system still accepts writes");
     Ok(())
 }
 
@@ -172,7 +175,7 @@ async fn turn_read_only(disk: Disk) -> Result<()> {
     let probe = fs::write(disk.path().join("probe"), "");
     disk.unmount().await?;
     turned?;
-    ensure!(probe.is_err(), "the filesystem goes on");
+    ensure!(probe.is_err(), "the file system still accepts writes");
     Ok(())
 }
 
@@ -181,19 +184,19 @@ fn limits(limit: impl FnOnce(&Cgroup) -> io::Result<()>) -> Result<()> {
     let group = Cgroup::make(&format!("chaos-probe-{}", std::process::id()))?;
     let limited = limit(&group);
     group.remove();
-    limited.context("control groups cannot be limited")
+    limited.context("cannot set cgroup limits")
 }
 
 async fn traced_syncs() -> Result<()> {
     let home = tempfile::tempdir()?;
     let log = home.path().join("log");
-    let log = log.to_str().context("paths have to be UTF-8")?;
+    let log = log.to_str().context("paths must be valid UTF-8")?;
     let inject = "inject=fsync,fdatasync,sync_file_range,msync:error=EIO";
     let arguments = ["-f", "-o", log, "-e", inject, "sync", "-d", log];
     // The injected error must make `sync` fail.
     let failed = run("strace", &arguments).await.is_err();
     let injected = fs::read_to_string(log)?.contains("INJECTED");
-    ensure!(failed && injected, "strace makes no sync fail");
+    ensure!(failed && injected, "strace cannot inject an fsync error");
     Ok(())
 }
 
@@ -214,7 +217,7 @@ async fn clocks() -> Result<()> {
     let later: i64 = String::from_utf8_lossy(&output.stdout).trim().parse()?;
     ensure!(
         later - now.trim().parse::<i64>()? > 500_000,
-        "the clock does not move"
+        "the clock cannot be shifted"
     );
     Ok(())
 }

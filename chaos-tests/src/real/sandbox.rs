@@ -45,7 +45,7 @@ pub fn enter() -> Result<Sandbox> {
         interrupt::listen()?;
         return settle();
     }
-    let executable = std::env::current_exe().context("cannot find this program itself")?;
+    let executable = std::env::current_exe().context("cannot find the path of this executable")?;
     let arguments = std::env::args_os().skip(1);
     if !interrupt::is_child() {
         // `unshare` does not forward signals.
@@ -106,7 +106,7 @@ fn settle() -> Result<Sandbox> {
     let outside = std::env::var(INSIDE).unwrap_or_default();
     ensure!(
         network()?.to_string_lossy() != outside,
-        "this process is to be in a box and is not: it will not touch the network outside"
+        "this process should be in a sandbox but is not; refusing to change the host's network"
     );
     let privileged = whole_user_namespace()?;
     for place in EMPTY_INSIDE {

@@ -44,7 +44,7 @@ impl Shaper {
         static NEXT: AtomicU16 = AtomicU16::new(1);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         std::fs::write("/proc/sys/net/bridge/bridge-nf-call-iptables", "1")
-            .context("the kernel does not show bridged packets to iptables")?;
+            .context("the kernel does not pass bridged packets to iptables")?;
         let stop = Arc::new(AtomicBool::new(false));
         let delayed = Arc::new(AtomicU64::new(0));
         let (ready, is_ready) = oneshot::channel();
@@ -67,9 +67,7 @@ impl Shaper {
                     let _ = ready.send(Err(error));
                 }
             })?;
-        is_ready
-            .await?
-            .context("the kernel gives no queue of packets")?;
+        is_ready.await?.context("cannot open a netfilter queue")?;
         rule("-I", number).await?;
         Ok(Self {
             number,
@@ -91,7 +89,7 @@ impl Shaper {
         // The thread notices within a millisecond.
         tokio::task::spawn_blocking(move || self.thread.join())
             .await?
-            .map_err(|_| anyhow::anyhow!("the shaper crashed"))?;
+            .map_err(|_| anyhow::anyhow!("the traffic shaper panicked"))?;
         removed
     }
 }

@@ -35,7 +35,7 @@ pub async fn run_with(name: &str, arguments: &[&str], input: &str) -> Result<Str
         let _ = stdin.write_all(input.as_bytes()).await;
     }
     let Ok(output) = tokio::time::timeout(TIMEOUT, child.wait_with_output()).await else {
-        bail!("{name} {} does not end", arguments.join(" "));
+        bail!("{name} {} timed out", arguments.join(" "));
     };
     let output = output?;
     if !output.status.success() {

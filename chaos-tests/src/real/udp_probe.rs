@@ -71,7 +71,7 @@ pub async fn send(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     thread::Builder::new()
         .name("crossing".into())
         .spawn(move || answer.send(run_probe(from, to, burst)))?;
-    answered.await.context("the probing thread is gone")?
+    answered.await.context("the probe thread has exited")?
 }
 
 fn run_probe(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {

@@ -116,10 +116,10 @@ fn then(timeline: &Timeline<'_>, at: Nanos) -> String {
         .lanes
         .iter()
         .filter(leads)
-        .map(|lane| format!("m{} led", lane.member))
+        .map(|lane| format!("m{} was leader", lane.member))
         .collect();
     if told.is_empty() {
-        told.push("nobody led".into());
+        told.push("no leader".into());
     }
     for band in &timeline.bands {
         let skipped = matches!(band.effect, Effect::Skipped(_) | Effect::Idle(_));

@@ -56,7 +56,7 @@ impl Summary {
 
     /// Returns the summary of a run that produced no verdict.
     pub fn without_verdict(why: String) -> Self {
-        let mut harness = Judgement::new("harness", "Every run comes to a verdict.");
+        let mut harness = Judgement::new("harness", "Every run produces a verdict.");
         harness.harness_errors.push(why);
         Self::of(Verdict::of(vec![harness], &[]), &History::default())
     }

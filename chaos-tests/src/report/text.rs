@@ -97,7 +97,7 @@ pub fn verdict(plan: &Plan, history: &History, verdict: &Verdict) -> String {
     for (gate, counted) in &verdict.missed {
         let _ = writeln!(
             out,
-            "MISSED {}: {counted}, wanted {}",
+            "MISSED {}: {counted}, required {}",
             gate.fact, gate.at_least
         );
     }
@@ -330,7 +330,7 @@ mod tests {
                 .unwrap_or_else(|| panic!("no {part:?} in\n{text}"))
         };
         assert!(place("real-time edges 44 120") < place("BROKEN real_time at"));
-        assert!(place("BROKEN real_time at") < place("MISSED leaders/changes: 2, wanted 3"));
+        assert!(place("BROKEN real_time at") < place("MISSED leaders/changes: 2, required 3"));
         assert!(place("MISSED") < place("SKIPPED 1 × power cut: no loop devices on this host"));
         assert!(place("SKIPPED") < place("INVALID  A guarantee was violated."));
     }

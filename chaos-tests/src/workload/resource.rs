@@ -25,7 +25,7 @@ struct Pair {
     control: u64,
 }
 
-/// What a holder read from a pair.
+/// The values that a holder read from a pair of resources.
 #[derive(Debug, Clone, Copy)]
 pub struct Reading {
     fenced: u64,

@@ -30,11 +30,23 @@ impl Probe {
             return Ok(Outcome::Valid);
         }
         for Capability { name, missing } in &capabilities {
+            let name = label(name);
             match missing {
                 None => println!("{name:<24} yes"),
                 Some(reason) => println!("{name:<24} no: {reason}"),
             }
         }
         Ok(Outcome::Valid)
+    }
+}
+
+/// Returns the table's label for a capability. The names themselves are part of the JSON output, and must not change.
+fn label(name: &str) -> &str {
+    match name {
+        "a box" => "sandbox",
+        "a network of its own" => "private network",
+        "cuts and loss" => "partitions, packet loss",
+        "processor limits" => "CPU limits",
+        name => name,
     }
 }

@@ -17,7 +17,7 @@ const STRETCH_FACTORS: [u64; 2] = [2, 3];
 /// Options of `chaos quick`.
 #[derive(clap::Args)]
 pub struct Quick {
-    /// Random seed for the parameters that the runs do not fix.
+    /// Random seed for the parameters that the predefined runs leave open.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Number of additional simulated runs.
@@ -39,7 +39,7 @@ impl Quick {
         let only = self.only.unwrap_or_default();
         let mut plans = campaign::quick(self.seed);
         plans.retain(|plan| plan.name.contains(&only));
-        ensure!(!plans.is_empty(), "--only {only:?} matches no run's name");
+        ensure!(!plans.is_empty(), "--only {only:?} matches no run name");
         let mut outcome = match is_whole {
             true => series.ask(&["selftest", "--seeds", "10"])?,
             false => Outcome::Valid,

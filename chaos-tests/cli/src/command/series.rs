@@ -15,7 +15,7 @@ use chaos_tests::run::{read_json, write_json};
 use chaos_tests::verdict::{Outcome, Verdict};
 
 /// Reason recorded for an interrupted campaign.
-const INTERRUPTED: &str = "it was interrupted";
+const INTERRUPTED: &str = "interrupted";
 
 /// Options shared by all runs of a series.
 #[derive(clap::Args)]

@@ -33,8 +33,8 @@ pub struct Soak {
     /// Index of the first run, for resuming a stopped soak test.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// A server with failpoints and mutants, built with the features `batond/chaos,chaos/chaos`, with `chaos` next to it. Every
-    /// fourth run crashes or stalls it at failpoints, and a periodic mutant trial must catch its mutant.
+    /// A server executable built with the features `batond/chaos,chaos/chaos`, with the matching `chaos` next to it. Every fourth
+    /// run then crashes or stalls this server at failpoints, and a mutant is enabled periodically, which a checker must catch.
     #[arg(long, value_name = "PATH")]
     planted_bin: Option<PathBuf>,
     /// Executes only runs that stress the state store: joins and snapshot catch-ups under large writes.

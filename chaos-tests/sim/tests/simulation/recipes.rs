@@ -82,20 +82,20 @@ fn shards_keep_their_guarantees_while_leaders_die_and_are_cut_off() {
 #[test]
 fn every_way_in_which_recipes_are_misused_is_noticed() {
     let mut missing = vec![
-        "permits that were out",
+        "number of held permits",
         "lock/",
-        "and nobody led",
-        "and there were",
-        "was given",
-        "was told \"",
+        "which left no leader",
+        "got the counter value",
+        "got the ID",
+        "got the result \"",
         "acknowledged 2 times",
-        "given up after 1 attempts",
-        "are missing, and it were",
-        "started what was due",
-        "permits in",
-        "which had gone",
-        "which is bad",
-        "which nobody had set together",
+        "dead-lettered after 1 attempts",
+        "missing arrivals at the latch",
+        "started the run for the tick",
+        "permits that were granted within",
+        "after it had left",
+        "applied the invalid configuration",
+        "never written together",
     ];
     // Clients act at random, so some misuse shows only with some seeds.
     for seed in 1..=8 {

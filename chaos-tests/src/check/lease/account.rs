@@ -156,7 +156,7 @@ impl Account {
         let seen = seen.map(|gone| KnownGone {
             at: gone.returned,
             op: gone.op,
-            how: "it was gone",
+            how: "it was reported as not found",
         });
         revoked.chain(seen).min_by_key(|gone| gone.at)
     }

@@ -50,8 +50,8 @@ impl Slack {
 pub const CHECKER: &str = "lease";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str = "A lease never ends before its time to live since the last acknowledged keepalive, and ends soon \
-                       after it, through any change of leader.";
+const PROMISE: &str = "A lease lasts at least its TTL from the last acknowledged keepalive and expires soon after that, even \
+     across leader changes.";
 
 /// Judges the leases of a history, of all workloads.
 pub fn judge(history: &History, slack: Slack) -> Judgement {
@@ -138,7 +138,7 @@ impl Judge {
             }
             for left in account.left.iter().filter(|left| left.called > gone.at) {
                 let what = format!(
-                    "member {} said that lease {id:x} was there after {}",
+                    "member {} reported lease {id:x} as alive after {}",
                     left.member, gone.how
                 );
                 self.judgement.violated(
@@ -172,7 +172,7 @@ impl Judge {
                 let late = self.late(account, left.called);
                 if let Some(until) = late {
                     let what = format!(
-                        "lease {id:x} was still there {} ms after it had to be gone",
+                        "lease {id:x} was still alive {} ms after it should have expired",
                         (left.called - until) / 1_000_000
                     );
                     violations.push(Violation::new(what).by([left.op]).at(left.called));
@@ -254,7 +254,7 @@ impl Judge {
                 if let Some(end) = ended.get(&kv.lease) {
                     let key = String::from_utf8_lossy(&kv.key);
                     let what = format!(
-                        "{key} was put under lease {:x}, which ended at revision {end}",
+                        "{key} was attached to lease {:x}, which had ended at revision {end}",
                         kv.lease
                     );
                     self.violated(Violation::new(what).at_revision(revision).at(seen.at));
@@ -265,7 +265,8 @@ impl Judge {
             for (_, lease, op) in revoked.iter().filter(|(at, _, _)| *at == revision) {
                 if let Some(key) = leases.get(lease).and_then(BTreeSet::first) {
                     let key = String::from_utf8_lossy(key);
-                    let what = format!("{key} was left when its lease {lease:x} was revoked");
+                    let what =
+                        format!("{key} was not deleted when its lease {lease:x} was revoked");
                     self.violated(Violation::new(what).by([*op]).at_revision(revision));
                 }
             }
@@ -292,14 +293,17 @@ impl Judge {
         let revoked = revoked.filter(|revocation| revocation.acknowledged.is_some());
         let shows = shows.chain(revoked.map(|revocation| (revocation.called, revocation.op)));
         if let Some((_, op)) = shows.filter(|(called, _)| *called > at).min() {
-            let what = format!("{} went, and its lease {lease:x} lived on", named(gone));
+            let what = format!(
+                "{} was deleted although its lease {lease:x} was still alive",
+                named(gone)
+            );
             return Some(Violation::new(what).by([op]));
         }
         let left: BTreeSet<Bytes> = all.difference(gone).cloned().collect();
         (!left.is_empty()).then(|| {
             let (gone, left) = (named(gone), named(&left));
             Violation::new(format!(
-                "of the keys of lease {lease:x} {gone} went, and {left} did not"
+                "the keys of lease {lease:x} were not deleted atomically: {gone} was deleted, but {left} was not"
             ))
         })
     }
@@ -347,7 +351,7 @@ impl Judge {
         self.judgement.count(fact, usize::from(is_judged));
         if let Some(until) = self.late(account, at) {
             let what = format!(
-                "lease {lease:x} ended {} ms or more after it had to",
+                "lease {lease:x} expired at least {} ms late",
                 (at - until) / 1_000_000
             );
             self.judgement
@@ -367,7 +371,7 @@ impl Judge {
                 && let Some(until) = self.late(account, at)
             {
                 let what = format!(
-                    "{} is left at revision {last}, though its lease {lease:x} had to be gone {} ms before",
+                    "{} still exists at revision {last}, although its lease {lease:x} should have expired {} ms earlier",
                     String::from_utf8_lossy(key),
                     (at - until) / 1_000_000
                 );
@@ -398,14 +402,14 @@ impl Judge {
                 let told = left.ttl.cast_unsigned();
                 if told < least || told > most {
                     let what = format!(
-                        "member {} said that lease {id:x} had {told} s left when it had {least} at least and {most} at most",
+                        "member {} reported a remaining TTL of {told} s for lease {id:x}, expected {least} to {most} s",
                         left.member
                     );
                     violations.push(Violation::new(what).by([left.op]).at(left.returned));
                 }
                 if left.granted_ttl != Some(ttl) {
                     let what = format!(
-                        "member {} said that lease {id:x} was granted for {} s when it was for {ttl}",
+                        "member {} reported a granted TTL of {} s for lease {id:x}, expected {ttl} s",
                         left.member,
                         left.granted_ttl.unwrap_or_default()
                     );
@@ -467,7 +471,7 @@ impl Judge {
 
 fn early(lease: i64, at: Nanos, until: Nanos) -> Violation {
     let what = format!(
-        "lease {lease:x} was gone {} ms before its time was over",
+        "lease {lease:x} expired {} ms early",
         (until - at).div_ceil(1_000_000)
     );
     Violation::new(what).at(at)

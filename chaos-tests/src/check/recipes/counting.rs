@@ -16,8 +16,7 @@ use crate::workload::recipes::ARRIVALS;
 /// The checker's name.
 pub const CHECKER: &str = "counting";
 
-const PROMISE: &str =
-    "What recipes do once happens once: an addition counts, an id is given, and work has a result.";
+const PROMISE: &str = "Each addition to a counter counts once, each ID is issued once, and a run-once task has one result.";
 
 /// Checks counters, sequences and run-once work.
 pub fn judge(history: &History) -> Judgement {
@@ -57,11 +56,11 @@ fn sums(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         let most = asked.partition_point(|asked| *asked < recipe_op.told);
         let sum = usize::try_from(sum).unwrap_or(0);
         if !(least..=most).contains(&sum) {
-            let what = format!("was told {sum}, and there were {least} to {most}");
+            let what = format!("got the counter value {sum}, expected {least} to {most}");
             judgement.violated(violation(recipe_op, what));
         }
         if own == 1 && !seen.insert(sum) {
-            let what = format!("made it {sum}, as another did");
+            let what = format!("incremented the counter to {sum}, and so did another client");
             judgement.violated(violation(recipe_op, what));
         }
     }
@@ -75,7 +74,7 @@ fn ids(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         };
         judgement.count("ids", 1);
         if let Some(other) = drawn.insert(id, recipe_op.client) {
-            let what = format!("was given {id}, which client {other} has");
+            let what = format!("got the ID {id}, which was also issued to client {other}");
             judgement.violated(violation(recipe_op, what));
         }
     }
@@ -94,7 +93,10 @@ fn results(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     for (recipe_op, other) in results {
         judgement.count("results", 1);
         if other != result {
-            let what = format!("was told {other:?}, and client {} {result:?}", first.client);
+            let what = format!(
+                "got the result {other:?}, but client {} got {result:?}",
+                first.client
+            );
             judgement.violated(violation(recipe_op, what));
         }
     }
@@ -102,7 +104,10 @@ fn results(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         matches!(recipe_op.what, RecipeEvent::Held { .. }) && recipe_op.told > first.told
     });
     for recipe_op in begun {
-        let what = format!("began it, though client {} knew its result", first.client);
+        let what = format!(
+            "started the task, although client {} had already seen its result",
+            first.client
+        );
         judgement.violated(violation(recipe_op, what));
     }
 }
@@ -126,7 +131,8 @@ fn arrivals(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         let most = missing(&|arrived| arrived.told < recipe_op.asked);
         let least = missing(&|arrived| arrived.asked < recipe_op.told);
         if !(least..=most).contains(&told) {
-            let what = format!("was told that {told} are missing, and it were {least} to {most}");
+            let what =
+                format!("saw {told} missing arrivals at the latch, expected {least} to {most}");
             judgement.violated(violation(recipe_op, what));
         }
     }

@@ -15,8 +15,8 @@ use crate::workload::recipes::CLEANUP_TIMEOUT;
 /// The checker's name.
 pub const CHECKER: &str = "following";
 
-const PROMISE: &str = "Members of a group and instances of a service are found while they are there, and a configuration is used \
-                       whole, and only if it is good.";
+const PROMISE: &str = "Group members and service instances are listed while they are registered. A configuration is applied \
+     atomically, and only if it is valid.";
 
 /// Checks groups, services and configurations.
 pub fn judge(history: &History) -> Judgement {
@@ -27,7 +27,7 @@ pub fn judge(history: &History) -> Judgement {
     for recipe_op in &history.recipe_ops {
         let since = recipe_op.told.saturating_sub(nanos(CLEANUP_TIMEOUT));
         if recipe_op.what == RecipeEvent::Overlooked && timing.is_calm(since, recipe_op.told) {
-            let what = "did what others were to be told of, and they were not".to_owned();
+            let what = "made a change that watchers were not notified of".to_owned();
             judgement.violated(violation(recipe_op, what));
         }
     }
@@ -58,10 +58,12 @@ fn looks(judgement: &mut Judgement, history: &History) {
                 RecipeEvent::There(own) if look.told <= recipe_op.until => {
                     judgement.count("found", 1);
                     let is_found = value == Some(own);
-                    (!is_found).then(|| format!("did not find {name} with {own:?}, but {value:?}"))
+                    (!is_found).then(|| {
+                        format!("expected to find {name} with {own:?}, but found {value:?}")
+                    })
                 }
                 RecipeEvent::Gone(own) if value == Some(own) => {
-                    Some(format!("found {name} with {own:?}, which had gone"))
+                    Some(format!("found {name} with {own:?} after it had left"))
                 }
                 _ => None,
             };
@@ -94,11 +96,13 @@ fn configurations(judgement: &mut Judgement, history: &History) {
             .insert((&recipe_op.name, recipe_op.client), revision)
             .unwrap_or(0);
         let what = if one < 0 || other < 0 {
-            format!("used {numbers:?}, which is bad")
+            format!("applied the invalid configuration {numbers:?}")
         } else if one != other || !set.contains(&one) {
-            format!("used {numbers:?}, which nobody had set together")
+            format!(
+                "applied the configuration {numbers:?}, whose values were never written together"
+            )
         } else if revision < before {
-            format!("used revision {revision} after revision {before}")
+            format!("applied revision {revision} after revision {before}")
         } else {
             continue;
         };

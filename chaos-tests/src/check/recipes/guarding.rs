@@ -15,7 +15,7 @@ use crate::workload::recipes::{GUARD, GUARDED};
 /// The checker's name.
 pub const CHECKER: &str = "guarding";
 
-const PROMISE: &str = "What is guarded by a lock is changed only by who holds it at that revision.";
+const PROMISE: &str = "Only the client that holds a lock at a revision can change the keys under its write guard at that revision.";
 
 /// Checks all writes to guarded keys.
 pub fn judge(history: &History) -> Judgement {
@@ -40,10 +40,10 @@ pub fn judge(history: &History) -> Judgement {
             let holder = line.keys().next().copied();
             if token != holder {
                 let name =
-                    |token: Option<i64>| token.map_or("nobody".to_owned(), |it| it.to_string());
+                    |token: Option<i64>| token.map_or("none".to_owned(), |it| it.to_string());
                 let (token, holder) = (name(token), name(holder));
                 let what = format!(
-                    "{GUARD}: a guarded key was changed by {token}, and {holder} held the lock"
+                    "{GUARD}: a guarded key was changed with token {token}, but the lock was held with token {holder}"
                 );
                 let violation = Violation::new(what).at(seen.at);
                 judgement.violated(violation.at_revision(revision));

@@ -12,8 +12,8 @@ use crate::workload::recipes::{ATTEMPTS, QUEUE, RESULTS};
 /// The checker's name.
 pub const CHECKER: &str = "jobs";
 
-const PROMISE: &str = "No job is lost, and none is acknowledged twice; jobs of a group are done in the order in which they were \
-                       pushed; a job is given up after its attempts, and not before.";
+const PROMISE: &str = "No job is lost or acknowledged twice. The jobs of a group run in push order. A job is dead-lettered \
+     when it has exhausted its attempts, and not before.";
 
 /// The recorded lifecycle of a job.
 #[derive(Debug, Default)]
@@ -64,11 +64,11 @@ pub fn judge(history: &History) -> Judgement {
         judgement.count("acknowledged", job_history.acknowledged);
         let written = results.get(job).copied().unwrap_or(0);
         if job_history.acknowledged > 1 || written > 1 {
-            let what = format!("pushed it, and it was acknowledged {written} times");
+            let what = format!("pushed this job, which was acknowledged {written} times");
             judgement.violated(violation(pushed, what));
         }
         if job_history.acknowledged > 0 && written == 0 && witness.lost.is_none() {
-            let what = "pushed it, and its result was lost".to_owned();
+            let what = "pushed this job, whose result was lost".to_owned();
             judgement.violated(violation(pushed, what));
         }
         if let Some((id, attempts)) = job_history.dead {
@@ -76,18 +76,21 @@ pub fn judge(history: &History) -> Judgement {
             let claimed = claims.get(id).copied().unwrap_or(0);
             if attempts.min(claimed) < ATTEMPTS && witness.lost.is_none() {
                 let what = format!(
-                    "pushed it, and it was given up after {attempts} attempts, {claimed} claims"
+                    "pushed this job, which was dead-lettered after {attempts} attempts and {claimed} claims"
                 );
                 judgement.violated(violation(pushed, what));
             }
         }
         let is_known = pushed.told != Nanos::MAX;
         if drained.is_some() && is_known && written == 0 && job_history.dead.is_none() {
-            judgement.violated(violation(pushed, "pushed it, and it was lost".to_owned()));
+            judgement.violated(violation(
+                pushed,
+                "pushed this job, which was lost".to_owned(),
+            ));
         }
     }
     if drained.is_none() && !jobs.is_empty() {
-        let why = "there were jobs left when the run ended";
+        let why = "jobs were left in the queue when the run ended";
         judgement.inconclusive.push(why.to_owned());
     }
     let groups = jobs
@@ -152,7 +155,8 @@ fn in_order(judgement: &mut Judgement, jobs: Vec<&JobHistory<'_>>) {
         let over = over.max(together.1);
         together.1 = over.max(job_history.over.unwrap_or(0));
         if taken < over {
-            let what = "pushed it, and it was begun before one that was pushed earlier was over";
+            let what =
+                "pushed this job, which started before an earlier job of its group had finished";
             judgement.violated(violation(recipe_op, what.to_owned()));
         }
     }

@@ -13,7 +13,8 @@ use crate::workload::recipes::{BURST, RATE};
 /// The checker's name.
 pub const CHECKER: &str = "pace";
 
-const PROMISE: &str = "What recipes set to a time is started once for it, and no more is permitted than a rate allows.";
+const PROMISE: &str =
+    "Each tick of a schedule starts at most one run, and a rate limiter never exceeds its rate.";
 
 /// Nanoseconds between two permits.
 const INTERVAL: Nanos = 1_000_000_000 / RATE as Nanos;
@@ -38,7 +39,8 @@ fn starts(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         };
         judgement.count("starts", 1);
         if let Some(other) = started.insert(time, recipe_op.client) {
-            let what = format!("started what was due at {time} s, as client {other} did");
+            let what =
+                format!("started the run for the tick at {time} s, and so did client {other}");
             judgement.violated(violation(recipe_op, what));
         }
     }
@@ -66,7 +68,9 @@ fn rate(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
             let allowed = Nanos::from(BURST) + (recipe_op.told - from + CLOCK_TOLERANCE) / INTERVAL;
             if given > allowed {
                 let millis = (recipe_op.told - from) / 1_000_000;
-                let what = format!("had the last of {given} permits in {millis} ms, of {allowed}");
+                let what = format!(
+                    "got the last of {given} permits that were granted within {millis} ms, but the rate allows only {allowed}"
+                );
                 judgement.violated(violation(recipe_op, what));
                 return;
             }

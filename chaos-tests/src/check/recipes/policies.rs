@@ -12,8 +12,8 @@ use crate::workload::recipes::managed::{ATTEMPTS, CONCURRENCY, QUEUE, RESULTS, T
 /// The checker's name.
 pub const CHECKER: &str = "policies";
 
-const PROMISE: &str = "A queue's policy limits the attempts and the claimed jobs; no job is claimed while its queue is paused; a \
-                       cancelled job is never acknowledged; a schedule pushes exactly one job for each tick.";
+const PROMISE: &str = "A queue's policy limits attempts and concurrent claims. No job is claimed while its queue is paused, a \
+     cancelled job is never acknowledged, and a schedule pushes exactly one job for each tick.";
 
 /// The state of the queues at a revision.
 #[derive(Default)]

@@ -17,8 +17,8 @@ use crate::verdict::{Judgement, Violation};
 /// The checker's name.
 pub const CHECKER: &str = "sessions";
 
-const PROMISE: &str = "A session's hold has one fencing token, lasts until its release or the session's deadline, and never \
-                       comes back.";
+const PROMISE: &str = "A session's hold has one fencing token, lasts until its release or the session's deadline, and is \
+     never granted again.";
 
 const NEVER: Nanos = Nanos::MAX;
 

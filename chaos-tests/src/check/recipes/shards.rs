@@ -28,7 +28,7 @@ pub fn judge_exclusion(history: &History) -> Judgement {
             }
             ShardEvent::Disruption(disruption) => judgement.count(disruption.fact(), 1),
             ShardEvent::Refused { at, error } => {
-                judgement.violated(Violation::new(format!("a call was refused: {error}")).at(*at));
+                judgement.violated(Violation::new(format!("a call was rejected: {error}")).at(*at));
             }
             ShardEvent::Finished { .. } => {}
         }

@@ -18,8 +18,8 @@ use crate::workload::recipes::{CLEANUP_TIMEOUT, ELECTION, PERMITS, STUCK_AFTER};
 /// The checker's name.
 pub const CHECKER: &str = "sharing";
 
-const PROMISE: &str = "What recipes share is held by those alone who may hold it together, a leadership is handed over without \
-                       a gap, nobody waits for what nobody has, and nothing is left behind.";
+const PROMISE: &str = "Concurrent holders never conflict, a leadership is handed over without a gap, no client waits for a \
+     free resource, and no keys are leaked.";
 
 /// Checks all holds.
 pub fn judge(history: &History) -> Judgement {
@@ -31,9 +31,12 @@ pub fn judge(history: &History) -> Judgement {
     let timing = Timing::of(history);
     for recipe_op in &history.recipe_ops {
         let (what, since) = match &recipe_op.what {
-            RecipeEvent::Stuck => ("waited for what nobody had".to_owned(), nanos(STUCK_AFTER)),
-            RecipeEvent::Left(keys) => (format!("left {keys} behind"), nanos(CLEANUP_TIMEOUT)),
-            RecipeEvent::Refused(why) => (format!("was refused: {why}"), 0),
+            RecipeEvent::Stuck => (
+                "kept waiting for a free resource".to_owned(),
+                nanos(STUCK_AFTER),
+            ),
+            RecipeEvent::Left(keys) => (format!("leaked {keys}"), nanos(CLEANUP_TIMEOUT)),
+            RecipeEvent::Refused(why) => (format!("was rejected: {why}"), 0),
             _ => continue,
         };
         if since == 0 || timing.is_calm(recipe_op.told.saturating_sub(since), recipe_op.told) {
@@ -65,13 +68,16 @@ fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         others.retain(|(other, _)| other.until > recipe_op.told);
         let shares = |other: &Share| *other != Share::Alone && share != Share::Alone;
         if let Some((other, _)) = others.iter().find(|(_, other)| !shares(other)) {
-            let what = format!("held it while client {} did", other.client);
+            let what = format!(
+                "held this resource in conflict with client {}",
+                other.client
+            );
             judgement.violated(violation(recipe_op, what));
         }
         judgement.count("holds beside others", usize::from(!others.is_empty()));
         others.push((recipe_op, share));
         if token < newest {
-            let what = format!("held it with token {token}, after token {newest}");
+            let what = format!("held this resource with token {token} after token {newest}");
             judgement.violated(violation(recipe_op, what));
         }
         if share == Share::Alone {
@@ -86,7 +92,8 @@ fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         let from = others.iter().map(|(other, _)| other.asked).max();
         let limit = limit(recipe_ops, from.unwrap_or(0), recipe_op.told);
         if permits > limit {
-            let what = format!("made it {permits} permits that were out, of {limit}");
+            let what =
+                format!("raised the number of held permits to {permits}, but the limit is {limit}");
             judgement.violated(violation(recipe_op, what));
         }
     }
@@ -130,7 +137,8 @@ fn handed_over(judgement: &mut Judgement, history: &History) {
         judgement.count("leaderships handed over", 1);
         let is_seen = revision <= witness.end();
         if is_seen && !(came.contains(&revision) && left.contains(&revision)) {
-            let what = format!("handed it over at revision {revision}, and nobody led");
+            let what =
+                format!("handed over the leadership at revision {revision}, which left no leader");
             judgement.violated(violation(recipe_op, what).at_revision(revision));
         }
     }

@@ -38,7 +38,7 @@ const DELAY_MAX: Nanos = 10_000_000_000;
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
-        "Users read and write what their roles allow, and nothing else; a watch ends with the right to it.",
+        "Users can read and write exactly what their roles permit, and a watch ends when its user loses the permission.",
     );
     let Some(rules) = Rules::of(history) else {
         return judgement;
@@ -110,7 +110,7 @@ fn wrong(
             let mut all = rules.at(&moment);
             let is_allowed = all.all(|rules| may(rules, Certainty::Surely));
             return is_allowed.then(|| {
-                "was refused, though its user had the right to it all the time".to_owned()
+                "was denied, although its user had the permission throughout the call".to_owned()
             });
         }
         Outcome::Failed(_) => return None,
@@ -147,7 +147,7 @@ fn wrong(
         .any(|rules| may(rules, Certainty::Perhaps));
     is_forbidden.then(|| {
         format!(
-            "was done at revision {}, though its user had no right to it",
+            "took effect at revision {}, although its user lacked the permission",
             moment.above
         )
     })
@@ -204,7 +204,7 @@ fn forbidden_watch(
         let mut all = rules.at(&since);
         if !all.any(|rules| rules.may(user, &need, Certainty::Perhaps)) {
             let what = format!(
-                "a watch of {user} at member {} was told of revision {revision}, to which its user had no right any more",
+                "a watch of {user} at member {} received revision {revision} after its user had lost the permission",
                 subscription.member
             );
             return Some(Violation::new(what).at_revision(revision).at(message.at));
@@ -224,7 +224,7 @@ fn forbidden_watch(
         .find(|(from, to)| to - from > DELAY_MAX && timing.is_calm(*from, from + DELAY_MAX));
     too_long.map(|(from, to)| {
         let what = format!(
-            "a watch of {user} at member {} went on for {} ms without the right to it",
+            "a watch of {user} at member {} stayed open for {} ms after its user had lost the permission",
             subscription.member,
             (to - from) / 1_000_000
         );

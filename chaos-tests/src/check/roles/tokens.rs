@@ -39,7 +39,7 @@ pub fn judge(history: &History, judged: &mut Judgement) {
         };
         if matches!(operation.outcome, Outcome::Ok(_)) && operations.iter().any(has_heard) {
             let what = format!(
-                "{} {} at member {} was answered by a token of a password that had been changed",
+                "{} {} at member {} was accepted with an auth token from before a password change",
                 operation.request.name(),
                 operation.id,
                 operation.member

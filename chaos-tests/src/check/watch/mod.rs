@@ -27,8 +27,8 @@ use crate::verdict::{Judgement, Violation};
 pub const CHECKER: &str = "watch";
 
 /// The guarantee, as shown in reports.
-pub const PROMISE: &str = "A watch delivers every event once, in revision order, whole revisions, resumable from any \
-     uncompacted revision; a watch that cannot says so.";
+pub const PROMISE: &str = "A watch delivers every event once and in revision order, never splits a revision, and can resume \
+     from any revision that is not compacted. A watch that cannot continue reports an error.";
 
 /// Maximum delay of an event in the absence of faults. Servers deliver within milliseconds, so this only distinguishes late
 /// from lost on a busy machine.
@@ -52,7 +52,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     let sorted = subscription::sort(history);
     for stray in &sorted.strays {
         let what = format!(
-            "member {} sent a message for watch id {}, which nobody has on that stream",
+            "member {} sent a response for watch ID {}, which does not exist on that stream",
             stray.member, stray.watch_id
         );
         judgement.violated(Violation::new(what).seen_by(stray.watcher).at(stray.at));
@@ -77,7 +77,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     }
     if let Some(lost) = lost.filter(|_| beyond > 0) {
         judgement.inconclusive.push(format!(
-            "{beyond} watches went on where the log ends: {lost}"
+            "{beyond} watches continued past the end of the witnesses' log: {lost}"
         ));
     }
     judgement
@@ -124,7 +124,7 @@ impl<'a> WatchState<'a> {
         let request = self.subscription.request;
         let range = match &request.range_end[..] {
             [] => String::new(),
-            [0] => " and all after it".to_owned(),
+            [0] => " and all later keys".to_owned(),
             end => format!(" to {}", end.escape_ascii()),
         };
         Violation::new(format!(
@@ -147,14 +147,14 @@ impl Judge<'_> {
         for message in &subscription.messages {
             let wrong = |what: &str| watch.wrong(message.at, what);
             if watch.ended {
-                return Err(wrong("was told of more after its end"));
+                return Err(wrong("received a response after it was cancelled"));
             }
             if message.head.created {
                 self.created(watch, message, judged)?;
                 continue;
             }
             let Some(from) = watch.from else {
-                return Err(wrong("was served before it was answered"));
+                return Err(wrong("received events before its creation was confirmed"));
             };
             let floor = self
                 .compactions
@@ -163,7 +163,7 @@ impl Judge<'_> {
                 && subscription.request.start_revision < floor;
             if below && !message.head.canceled && !message.after_cancel {
                 let what = format!(
-                    "goes on, though the member had said that it compacted revision {floor}"
+                    "was not cancelled, although the member had reported a compaction at revision {floor}"
                 );
                 return Err(wrong(&what).at_revision(floor));
             }
@@ -192,11 +192,11 @@ impl Judge<'_> {
         let request = watch.subscription.request;
         let wrong = |what: &str| watch.wrong(message.at, what);
         if watch.from.is_some() {
-            return Err(wrong("was answered twice"));
+            return Err(wrong("was confirmed twice"));
         }
         if message.head.canceled {
             if message.head.cancel_reason.is_empty() {
-                return Err(wrong("was refused without a reason"));
+                return Err(wrong("was rejected without a reason"));
             }
             judged.count("refused", 1);
             watch.ended = true;
@@ -204,7 +204,7 @@ impl Judge<'_> {
         }
         let id = message.head.watch_id;
         if request.watch_id != 0 && request.watch_id != id {
-            let what = format!("was given id {id}, not {}", request.watch_id);
+            let what = format!("was assigned ID {id}, expected {}", request.watch_id);
             return Err(wrong(&what));
         }
         let now = message.revision();
@@ -240,7 +240,9 @@ impl Judge<'_> {
             rest = after;
             let wrong = |what: &str| watch.wrong(message.at, what).at_revision(revision);
             if revision < from {
-                let what = format!("was told of revision {revision}, before its start at {from}");
+                let what = format!(
+                    "received revision {revision}, which precedes its start revision {from}"
+                );
                 return Err(wrong(&what));
             }
             if revision < watch.last {
@@ -252,12 +254,12 @@ impl Judge<'_> {
             }
             if revision <= watch.bookmark {
                 let what = format!(
-                    "was told of revision {revision} after a progress notification at {}",
+                    "received revision {revision} after a progress notification for revision {}",
                     watch.bookmark
                 );
                 return Err(wrong(&what));
             }
-            self.gap(watch, message.at, revision - 1, "was not told of", judged)?;
+            self.gap(watch, message.at, revision - 1, "missed", judged)?;
             self.revision(watch, message, revision, events, judged)?;
             watch.last = revision;
             watch.covered = revision;
@@ -277,9 +279,9 @@ impl Judge<'_> {
         let times = |event: &&Event| told.iter().filter(|told| **told == key(event)).count();
         let repeated = events.iter().any(|event| times(event) > 1);
         if repeated {
-            format!("was told of revision {revision} twice")
+            format!("received revision {revision} twice")
         } else {
-            format!("was told of revision {revision} in two messages")
+            format!("received revision {revision} split across two responses")
         }
     }
 
@@ -320,16 +322,20 @@ impl Judge<'_> {
         let wrong = |what: &str| watch.wrong(message.at, what).at_revision(revision);
         for event in events {
             if !concerns(request, event) {
-                return Err(wrong(&format!("was told of another key: {}", told(event))));
+                return Err(wrong(&format!(
+                    "received an event outside its key range: {}",
+                    told(event)
+                )));
             }
             if !lets_pass(request, event) {
-                let what = format!("was told of what it had filtered out: {}", told(event));
+                let what = format!(
+                    "received an event that its filter excludes: {}",
+                    told(event)
+                );
                 return Err(wrong(&what));
             }
             if event.prev_kv.is_some() && !request.prev_kv {
-                return Err(wrong(
-                    "was told of a previous value, which it had not asked for",
-                ));
+                return Err(wrong("received a previous value that it had not requested"));
             }
         }
         if revision > self.log.end() {
@@ -345,14 +351,14 @@ impl Judge<'_> {
         };
         for event in events {
             if !happened.iter().any(|entry| same(event, entry)) {
-                let what = format!("was told of what did not happen: {}", told(event));
+                let what = format!("received an event that never happened: {}", told(event));
                 return Err(wrong(&what));
             }
         }
         for entry in &happened {
             if !events.iter().any(|event| same(event, entry)) {
                 let what = format!(
-                    "was told of a part of revision {revision}, without {}",
+                    "received only part of revision {revision}, without {}",
                     told(&entry.event)
                 );
                 return Err(wrong(&what));
@@ -360,12 +366,12 @@ impl Judge<'_> {
         }
         if events.len() != happened.len() {
             return Err(wrong(&format!(
-                "was told of a part of revision {revision} twice"
+                "received part of revision {revision} twice"
             )));
         }
         for (event, entry) in events.iter().zip(&happened) {
             if !same(event, entry) {
-                let what = format!("was told of revision {revision} in another order");
+                let what = format!("received the events of revision {revision} out of order");
                 return Err(wrong(&what));
             }
             if request.prev_kv {
@@ -407,7 +413,7 @@ impl Judge<'_> {
             None => "nothing".to_owned(),
         };
         let what = format!(
-            "was told that the value before was {}, not {}: {}",
+            "received the previous value {}, expected {}: {}",
             value(&event.prev_kv),
             value(&entry.before),
             told(event)
@@ -430,18 +436,19 @@ impl Judge<'_> {
             let next = from.max(watch.last + 1);
             if compacted <= next {
                 let what = format!(
-                    "was ended by a compaction at {compacted}, though all it needs is from {next} on"
+                    "was cancelled by a compaction at {compacted}, although it needs only revisions from {next}"
                 );
                 return Err(wrong(&what).at_revision(compacted));
             }
             if !self.compactions.may_be_at(compacted, message.at) {
-                let what = format!("was ended by a compaction at {compacted}, which nobody made");
+                let what =
+                    format!("was cancelled by a compaction at {compacted}, which never happened");
                 return Err(wrong(&what).at_revision(compacted));
             }
         } else if message.after_cancel {
             judged.count("ended as asked", 1);
         } else if message.head.cancel_reason.is_empty() {
-            return Err(wrong("was ended without a reason"));
+            return Err(wrong("was cancelled without a reason"));
         } else {
             judged.count("ended for another reason", 1);
         }
@@ -461,7 +468,7 @@ impl Judge<'_> {
             judged.count("progress notifications before the start", 1);
             return Ok(());
         }
-        let how = format!("was told that it has everything up to revision {revision}, but not of");
+        let how = format!("received a progress notification for revision {revision}, but missed");
         self.gap(watch, message.at, revision, &how, judged)?;
         judged.count("progress notifications", 1);
         watch.bookmark = watch.bookmark.max(revision);
@@ -493,7 +500,7 @@ impl Judge<'_> {
         }
         judged.count("watches that had to keep up", 1);
         if watch.from.is_none() {
-            return Err(watch.wrong(end, "was not answered"));
+            return Err(watch.wrong(end, "was never confirmed"));
         }
         let request = subscription.request;
         let entries = self.log.between(watch.covered + 1, self.log.end()).iter();
@@ -505,7 +512,7 @@ impl Judge<'_> {
             Some(entry) => {
                 let late = (end - entry.at) / 1_000_000;
                 let what = format!(
-                    "was not told of revision {} for {late} ms: {}",
+                    "did not receive revision {} for {late} ms: {}",
                     entry.revision,
                     told(&entry.event)
                 );
@@ -553,7 +560,7 @@ impl Judge<'_> {
         };
         judged.count("watches that fell silent", 1);
         let how = format!(
-            "was told nothing for {} ms, not even of",
+            "received nothing for {} ms, and missed",
             (end - heard) / 1_000_000
         );
         self.gap(watch, end, applied, &how, judged)

@@ -41,25 +41,27 @@ pub(super) async fn compact(injection: &mut Injection, behind: i64) -> FaultResu
         let newest = answer.header().revision;
         let revision = newest - behind;
         if revision < 2 {
-            return idle("there is no history to forget yet");
+            return idle("there is no history to compact yet");
         }
         let witnessed = &injection.nemesis.witnessed;
         if !witnessed.has(revision, CALL_TIMEOUT).await {
-            return idle("no witness has seen what would be forgotten");
+            return idle("no witness has seen the revisions to compact yet");
         }
         let request = pb::CompactionRequest {
             revision,
             physical: false,
         };
         match client.call(request).await {
-            Outcome::Ok(_) => injection.proved(format!("compacted at {revision} of {newest}")),
+            Outcome::Ok(_) => injection.proved(format!(
+                "compacted at revision {revision}; the latest is {newest}"
+            )),
             // Another client has compacted further.
             Outcome::Failed(error) => return idle(error.message),
             Outcome::Unknown(_) => continue,
         }
         return nothing_to_heal(injection);
     }
-    idle("no member answers")
+    idle("no member responds")
 }
 
 pub(super) async fn defragment(injection: &mut Injection, target: Target) -> FaultResult {
@@ -74,9 +76,9 @@ pub(super) async fn defragment(injection: &mut Injection, target: Target) -> Fau
         }
     }
     if done.is_empty() {
-        return idle("no target answers");
+        return idle("no target responds");
     }
-    injection.proved(format!("done by {}", names(&done)));
+    injection.proved(format!("completed by {}", names(&done)));
     nothing_to_heal(injection)
 }
 
@@ -114,8 +116,9 @@ pub(super) async fn move_leader(injection: &mut Injection) -> FaultResult {
     let other = || async { injection.cluster().leader().filter(|now| *now != leader) };
     until(CALL_TIMEOUT, other).await;
     let now = injection.cluster().leader();
-    let leads = now.map_or("nobody".to_owned(), |now| format!("m{now}"));
-    let text = format!("m{leader} handed leadership to m{successor}; {leads} leads now");
+    let leads = now.map_or("unknown".to_owned(), |now| format!("m{now}"));
+    let text =
+        format!("m{leader} transferred leadership to m{successor}; the leader is now {leads}");
     // Other faults may prevent an immediate election, so any loss of leadership counts.
     injection.proved_if(now != Some(leader), text);
     nothing_to_heal(injection)
@@ -129,11 +132,11 @@ pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> FaultResul
     injection.installing();
     kill_all(&nodes).await;
     let answer = match client(injection, leader).call(request).await {
-        Outcome::Ok(_) => "it says that this is done".to_owned(),
+        Outcome::Ok(_) => "the call reported success".to_owned(),
         Outcome::Failed(error) | Outcome::Unknown(error) => error.message,
     };
     injection.proved(format!(
-        "m{leader} was to hand leadership to m{successor}, which was dead: {answer}"
+        "m{leader} was asked to transfer leadership to m{successor}, which was down: {answer}"
     ));
     injection.hold().await;
     injection.healing();
@@ -143,7 +146,7 @@ pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> FaultResul
 
 fn nothing_to_heal(injection: &Injection) -> FaultResult {
     injection.healing();
-    injection.healed("there is nothing to take back");
+    injection.healed("nothing to undo");
     Ok(())
 }
 
@@ -155,7 +158,7 @@ async fn leader_and_successor(injection: &mut Injection) -> FaultResult<(Member,
     others.shuffle(&mut injection.rng);
     match others.first() {
         Some(successor) => Ok((leader, *successor)),
-        None => idle("there is nobody to lead instead"),
+        None => idle("no other member can take over as leader"),
     }
 }
 
@@ -168,7 +171,7 @@ async fn request_to_lead(
         .call(pb::StatusRequest::default())
         .await;
     let Outcome::Ok(Answer::Status(status)) = asked else {
-        return idle(format!("m{successor} does not answer"));
+        return idle(format!("m{successor} does not respond"));
     };
     Ok(pb::MoveLeaderRequest {
         target_id: status.header.unwrap_or_default().member_id,

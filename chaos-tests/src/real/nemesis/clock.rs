@@ -34,7 +34,7 @@ pub(super) async fn jump(injection: &mut Injection, target: Target, seconds: i64
     for clock in &clocks {
         clock.set(&format!("{seconds:+}"))?;
     }
-    #[allow(clippy::cast_precision_loss, reason = "seconds of a plan are few")]
+    #[allow(clippy::cast_precision_loss, reason = "durations in a plan are small")]
     let wanted = seconds as f64;
     let found = all_ahead(&nodes).await;
     let so = found
@@ -54,7 +54,7 @@ pub(super) async fn strobe(
     let nodes = injection.take(target).await?;
     let clocks = clocks(&nodes)?;
     injection.installing();
-    #[allow(clippy::cast_precision_loss, reason = "milliseconds of a plan are few")]
+    #[allow(clippy::cast_precision_loss, reason = "durations in a plan are small")]
     let wanted = ms as f64 / 1000.0;
     let there = format!("{wanted:+}");
     for clock in &clocks {
@@ -91,7 +91,7 @@ pub(super) async fn rate(injection: &mut Injection, target: Target, percent: u32
     for (before, after) in before.iter().zip(&after) {
         let (Some(before), Some(after)) = (before, after) else {
             so = false;
-            said.push("no time in its log".to_owned());
+            said.push("no timestamp in the server log".to_owned());
             continue;
         };
         let gained = after - before;
@@ -116,7 +116,7 @@ async fn set_right(
     let found = all_ahead(nodes).await;
     let right = |found: &Option<f64>| found.is_none_or(|ahead| ahead.abs() < SLACK);
     if !found.iter().all(right) {
-        return Err(anyhow::anyhow!("clocks are still wrong: {}", say(&found)).into());
+        return Err(anyhow::anyhow!("clocks are still skewed: {}", say(&found)).into());
     }
     injection.healed(say(&found));
     Ok(())
@@ -127,7 +127,7 @@ fn clocks(nodes: &[Arc<Node>]) -> FaultResult<Vec<&Clock>> {
     let clocks = nodes.iter().map(|node| {
         node.clock.as_ref().ok_or_else(|| {
             let reason = clock::missing(node.server());
-            Abort::Skipped(reason.unwrap_or_else(|| "members have no clocks of their own".into()))
+            Abort::Skipped(reason.unwrap_or_else(|| "the members' clocks cannot be changed".into()))
         })
     });
     clocks.collect()
@@ -149,10 +149,10 @@ fn say(found: &[Option<f64>]) -> String {
         .iter()
         .map(|found| match found {
             Some(ahead) => format!("{ahead:+.2} s"),
-            None => "no time in its log".to_owned(),
+            None => "no timestamp in the server log".to_owned(),
         })
         .collect();
-    format!("ahead of the right time by {}", said.join(", "))
+    format!("clock offsets: {}", said.join(", "))
 }
 
 /// Measures the offset of a member's clock in seconds. A request with a disallowed host name makes the member log a timestamped
@@ -167,7 +167,9 @@ async fn ahead(node: &Node) -> anyhow::Result<f64> {
         let log = String::from_utf8_lossy(&log);
         if let Some(line) = log.lines().rev().find(|line| line.contains(&host)) {
             let entry: serde_json::Value = serde_json::from_str(line)?;
-            let written = entry["ts"].as_str().context("the line has no `ts`")?;
+            let written = entry["ts"]
+                .as_str()
+                .context("the log line has no `ts` field")?;
             let theirs = humantime::parse_rfc3339(written)?;
             let ours = SystemTime::now();
             return Ok(match theirs.duration_since(ours) {
@@ -177,7 +179,7 @@ async fn ahead(node: &Node) -> anyhow::Result<f64> {
         }
         anyhow::ensure!(
             began.elapsed() < LOG_TIMEOUT,
-            "it logs nothing of a request for {host}"
+            "the server did not log the request for {host}"
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -92,13 +92,13 @@ pub(super) async fn files(
         }
         drop(excuses);
         let text = restart_stopped(&nodes).await?;
-        injection.healed(format!("the member rebuilt it by itself; {text}"));
+        injection.healed(format!("the member rebuilt the data by itself; {text}"));
         return Ok(());
     }
     if rebuilds && nodes.iter().any(|node| node.runs()) {
         // The member may have voted or acknowledged entries by now, so the saved copy is stale.
         drop(excuses);
-        injection.healed("left to the member, which runs and has not answered yet");
+        injection.healed("left for the member to repair; it is running but has not responded yet");
         return Ok(());
     }
     for node in &nodes {
@@ -110,7 +110,7 @@ pub(super) async fn files(
     }
     drop(excuses);
     let text = restart_stopped(&nodes).await?;
-    injection.healed(format!("its files were put back; {text}"));
+    injection.healed(format!("the member's files were restored; {text}"));
     Ok(())
 }
 
@@ -147,7 +147,7 @@ pub(super) async fn roll_back(injection: &mut Injection, target: Target) -> Faul
     drop(network);
     drop(excuses);
     let text = restart_stopped(&nodes).await?;
-    injection.healed(format!("its newest files were put back; {text}"));
+    injection.healed(format!("the member's newest files were restored; {text}"));
     Ok(())
 }
 
@@ -181,7 +181,7 @@ impl Corruption {
                 let file = fs::File::options().write(true).open(&first)?;
                 file.set_len(u64::try_from(left)?)?;
                 Ok(format!(
-                    "{} cut from {} to {left} bytes",
+                    "{} truncated from {} to {left} bytes",
                     name(&first),
                     bytes.len()
                 ))
@@ -198,7 +198,7 @@ impl Corruption {
                 for file in &files {
                     fs::remove_file(file)?;
                 }
-                Ok(format!("{} files lost", files.len()))
+                Ok(format!("{} files deleted", files.len()))
             }
         }
     }
@@ -218,7 +218,9 @@ async fn take_minority(injection: &mut Injection, target: Target) -> FaultResult
     need("nft")?;
     let nodes = injection.take(target).await?;
     if nodes.len() > (injection.everybody().len() - 1) / 2 {
-        return skip("damage to more than a minority loses what was acknowledged");
+        return skip(
+            "corrupting more than a minority of the members would lose acknowledged writes",
+        );
     }
     Ok(nodes)
 }
@@ -267,8 +269,8 @@ fn saved(injection: &Injection, node: &Node) -> PathBuf {
 
 async fn copy(from: &Path, to: &Path) -> Result<()> {
     let text = |path: &Path| path.to_str().map(str::to_owned);
-    let from = text(from).context("paths of a run have to be UTF-8")?;
-    let to = text(to).context("paths of a run have to be UTF-8")?;
+    let from = text(from).context("the paths of a run must be valid UTF-8")?;
+    let to = text(to).context("the paths of a run must be valid UTF-8")?;
     run("cp", &["--archive", "--sparse=always", &from, &to]).await?;
     Ok(())
 }
@@ -329,5 +331,5 @@ fn age(newest: &Path, old: &Path) -> Result<String> {
         }
     }
     anyhow::ensure!(changed > 0, "nothing has changed since the older copy");
-    Ok(format!("{changed} files are as they were before"))
+    Ok(format!("{changed} files were rolled back to an older copy"))
 }

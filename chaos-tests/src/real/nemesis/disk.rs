@@ -51,7 +51,7 @@ pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> Faul
         // The marker is normally gone already.
         let _ = fs::remove_file(lost);
     }
-    injection.proved_if(proof, "what was synced is there, what was not is gone");
+    injection.proved_if(proof, "synced data survived, and unsynced data was lost");
     injection.hold().await;
     injection.healing();
     drop(excuses);
@@ -80,7 +80,7 @@ pub(super) async fn full(injection: &mut Injection, target: Target) -> FaultResu
     settle(&nodes).await;
     drop(excuses);
     let text = restart_stopped(&nodes).await?;
-    injection.healed(format!("writes go through; {text}"));
+    injection.healed(format!("writes succeed again; {text}"));
     Ok(())
 }
 
@@ -93,16 +93,19 @@ pub(super) async fn hang(injection: &mut Injection, target: Target) -> FaultResu
     let mut writes: Vec<_> = disks.iter().map(|disk| write_in_background(disk)).collect();
     tokio::time::sleep(HANG_THRESHOLD).await;
     let hang = writes.iter_mut().all(|write| write.try_recv().is_err());
-    injection.proved_if(hang, format!("a write has waited for {HANG_THRESHOLD:?}"));
+    injection.proved_if(
+        hang,
+        format!("a write has been blocked for {HANG_THRESHOLD:?}"),
+    );
     injection.hold().await;
     injection.healing();
     frozen.thaw().await?;
     for write in writes {
         let written = tokio::time::timeout(WRITE_TIMEOUT, write).await;
-        let ended = written.map_err(|_| anyhow!("a write still waits"))?;
-        ended.context("the writing thread is gone")?;
+        let ended = written.map_err(|_| anyhow!("a write is still blocked"))?;
+        ended.context("the writer thread has exited")?;
     }
-    injection.healed("the write has ended");
+    injection.healed("the blocked write has completed");
     Ok(())
 }
 
@@ -123,7 +126,7 @@ pub(super) async fn read_only(injection: &mut Injection, target: Target) -> Faul
         probe.is_err_and(|error| error.kind() == ErrorKind::ReadOnlyFilesystem)
     };
     let proof = disks.iter().all(refused);
-    injection.proved_if(proof, "a new file is refused with `read-only file system`");
+    injection.proved_if(proof, "creating a file fails with `read-only file system`");
     injection.hold().await;
     injection.healing();
     kill_all(&nodes).await;
@@ -135,7 +138,9 @@ pub(super) async fn read_only(injection: &mut Injection, target: Target) -> Faul
     }
     drop(excuses);
     let text = restart_stopped(&nodes).await?;
-    injection.healed(format!("repaired and written to; {text}"));
+    injection.healed(format!(
+        "the file system was repaired and is writable; {text}"
+    ));
     Ok(())
 }
 
@@ -147,8 +152,10 @@ fn disks<'a>(injection: &Injection, nodes: &'a [Arc<Node>]) -> FaultResult<Vec<&
         let missing = [DiskKind::Ext4, DiskKind::Xfs].map(|kind| disk::missing(sandbox, kind));
         let reason = missing.into_iter().flatten().next();
         return skip(format!(
-            "members have no disks of their own: {}",
-            reason.as_deref().unwrap_or("the plan gives them none")
+            "the members have no dedicated disks: {}",
+            reason
+                .as_deref()
+                .unwrap_or("the plan uses plain directories")
         ));
     }
     Ok(disks)

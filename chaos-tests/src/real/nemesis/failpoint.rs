@@ -45,8 +45,8 @@ pub(super) async fn point(
     for node in &nodes {
         match http::ask(node.member, "GET", PAGE).await {
             Ok((200, body)) => before.push(hits(&body, point)?),
-            Ok(_) => return skip("the server is no build with points for faults"),
-            Err(_) => return idle(format!("m{} does not answer", node.member)),
+            Ok(_) => return skip("the server was built without failpoints"),
+            Err(_) => return idle(format!("m{} does not respond", node.member)),
         }
     }
     injection.installing();
@@ -76,7 +76,7 @@ pub(super) async fn point(
     let came = reached > 0;
     if came {
         injection.proved(format!(
-            "{reached} of {} came to {point}: {armed}",
+            "{reached} of {} members hit failpoint {point}: {armed}",
             nodes.len()
         ));
         injection.hold().await;
@@ -89,7 +89,7 @@ pub(super) async fn point(
     let text = restart_stopped(&nodes).await?;
     if !came {
         return idle(format!(
-            "the code did not come to {point} within {call_timeout:?}"
+            "failpoint {point} was not hit within {call_timeout:?}"
         ));
     }
     injection.healed(format!("disarmed; {text}"));
@@ -107,7 +107,7 @@ async fn arm(node: &Arc<Node>, list: &str) -> Result<()> {
         Ok((status, body)) => {
             ensure!(
                 status == 200,
-                "m{} does not arm {list}: {body}",
+                "m{} failed to arm {list}: {body}",
                 node.member
             );
             Ok(())
@@ -128,7 +128,7 @@ fn hits(body: &str, point: &str) -> Result<u64> {
     let points: Points = serde_json::from_str(body)?;
     let found = points.points.iter().find(|known| known.name == point);
     Ok(found
-        .with_context(|| format!("there is no point {point}"))?
+        .with_context(|| format!("unknown failpoint {point}"))?
         .hits)
 }
 

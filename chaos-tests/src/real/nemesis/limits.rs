@@ -44,7 +44,7 @@ pub(super) async fn cpu(injection: &mut Injection, target: Target, percent: u32)
     for group in &groups {
         group.limit_cpu(None)?;
     }
-    injection.healed(format!("no limit any more, after {times} times"));
+    injection.healed(format!("limit removed after throttling {times} times"));
     Ok(())
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn memory(
     shows(|| failed() > 0).await;
     injection.proved_if(
         failed() > 0,
-        format!("refused memory {} times so far", failed()),
+        format!("hit the memory limit {} times so far", failed()),
     );
     injection.hold().await;
     injection.healing();
@@ -81,7 +81,7 @@ pub(super) async fn memory(
     drop(excuses);
     let text = restart_stopped(&nodes).await?;
     injection.healed(format!(
-        "no limit any more, after {times} times; {ended} were ended; {text}"
+        "limit removed after {times} hits; {ended} processes were killed; {text}"
     ));
     Ok(())
 }
@@ -100,7 +100,7 @@ pub(super) async fn descriptors(
     let mut said = Vec::new();
     for node in &nodes {
         let pid = node.pid().context("there is no process to limit")?;
-        let process = Pid::from_raw(pid.cast_signed()).context("no process id")?;
+        let process = Pid::from_raw(pid.cast_signed()).context("invalid process ID")?;
         let open = || fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
         let limit = u64::try_from(open()).unwrap_or(u64::MAX) + spare;
         let old = rustix::process::getrlimit(Resource::Nofile);
@@ -121,7 +121,11 @@ pub(super) async fn descriptors(
         let enough = || u64::try_from(open()).is_ok_and(|open| open + 1 >= limit);
         shows(enough).await;
         proof &= enough();
-        said.push(format!("m{} has {} open of {limit}", node.member, open()));
+        said.push(format!(
+            "m{} has {} of {limit} file descriptors open",
+            node.member,
+            open()
+        ));
     }
     injection.proved_if(proof, said.join(", "));
     injection.hold().await;
@@ -134,7 +138,7 @@ pub(super) async fn descriptors(
     settle(&nodes).await;
     drop(excuses);
     let text = restart_stopped(&nodes).await?;
-    injection.healed(format!("no limit any more; {text}"));
+    injection.healed(format!("limit removed; {text}"));
     Ok(())
 }
 
@@ -200,7 +204,7 @@ async fn run_inside(group: &Cgroup, script: &str, arguments: &[&str]) -> anyhow:
 fn groups(nodes: &[Arc<Node>]) -> FaultResult<Vec<&Cgroup>> {
     match nodes.iter().map(|node| node.group()).collect() {
         Some(groups) => Ok(groups),
-        None => skip("members have no control groups here"),
+        None => skip("the members have no cgroups on this host"),
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) ->
     let reordered = seen.overtaken > 0 || jitter < 4 * burst.gap || disturbed;
     let late = seen.median() >= least || (seen.arrived == 0 && disturbed);
     let text = format!(
-        "half of {} datagrams took {:?} or longer, {} were overtaken; {} packets delayed",
+        "the median latency of {} datagrams was {:?}, and {} were reordered; {} packets delayed",
         seen.arrived,
         seen.median(),
         seen.overtaken,
@@ -67,7 +67,7 @@ pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) ->
         least.is_zero() || quick(seen)
     })
     .await?;
-    injection.healed(format!("not late any more, after {delayed} packets"));
+    injection.healed(format!("delay removed after {delayed} packets"));
     Ok(())
 }
 
@@ -126,7 +126,7 @@ pub(super) async fn repeat(injection: &mut Injection, percent: u32) -> FaultResu
     injection.proved_if(
         twice && hits > 0,
         format!(
-            "{} of {} datagrams came twice, {hits} packets repeated",
+            "{} of {} datagrams arrived twice, {hits} packets duplicated",
             seen.again, seen.arrived
         ),
     );
@@ -139,9 +139,7 @@ pub(super) async fn repeat(injection: &mut Injection, percent: u32) -> FaultResu
         ..PING
     };
     recovered(&network, from, to, whole, |seen| seen.again == 0).await?;
-    injection.healed(format!(
-        "nothing comes twice, after {hits} repeated packets"
-    ));
+    injection.healed(format!("duplication stopped after {hits} packets"));
     Ok(())
 }
 
@@ -151,7 +149,7 @@ pub(super) async fn slow(injection: &mut Injection, target: Target, kbit: u64) -
     {
         let mut slow = injection.nemesis.slow.lock();
         if targets.iter().any(|member| slow.contains(member)) {
-            return idle("its link is slow already");
+            return idle("the target's link is already throttled");
         }
         slow.extend(&targets);
     }
@@ -205,7 +203,7 @@ pub(super) async fn slow(injection: &mut Injection, target: Target, kbit: u64) -
     let mut slow = injection.nemesis.slow.lock();
     slow.retain(|member| !targets.contains(member));
     drop(slow);
-    injection.healed("as fast as before");
+    injection.healed("bandwidth restored");
     Ok(())
 }
 
@@ -214,7 +212,7 @@ pub(super) async fn reset(injection: &mut Injection, target: Target) -> FaultRes
     let targets = injection.aim(target).await?;
     injection.installing();
     let Some(gone) = until(RECOVERY_TIMEOUT, || some_of(&targets, true)).await else {
-        return idle("nobody is connected to the targets");
+        return idle("the targets have no connections");
     };
     let gone = gone?;
     injection.proved(format!("{gone} connections reset"));
@@ -223,7 +221,7 @@ pub(super) async fn reset(injection: &mut Injection, target: Target) -> FaultRes
     let new = until(RECOVERY_TIMEOUT, || some_of(&targets, false)).await;
     let new = new.transpose()?.unwrap_or_default();
     // A reset needs no healing. Reconnecting is up to the endpoints.
-    injection.healed(format!("{new} connections made since"));
+    injection.healed(format!("{new} new connections since the reset"));
     Ok(())
 }
 
@@ -302,7 +300,7 @@ async fn recovered(
             return Ok(());
         }
         if began.elapsed() > RECOVERY_TIMEOUT {
-            let what = anyhow::anyhow!("the link is not as it was: {seen:?}");
+            let what = anyhow::anyhow!("the link has not recovered: {seen:?}");
             return Err(Abort::Failed(what));
         }
     }

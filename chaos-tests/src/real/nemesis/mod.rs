@@ -236,7 +236,7 @@ impl Injection {
             Fault::MoveLeader => admin::move_leader(self).await,
             Fault::MoveLeaderToDead => admin::move_leader_to_dead(self).await,
             Fault::Messages { .. } | Fault::StaleSnapshot { .. } => {
-                skip("only simulation can do this to single messages")
+                skip("faults on individual messages require simulation")
             }
             Fault::Point {
                 target,
@@ -345,7 +345,9 @@ impl Injection {
         };
         chosen.sort_unstable();
         if chosen.is_empty() {
-            return idle(format!("nobody is {target:?} at the moment"));
+            return idle(format!(
+                "no member matches the target {target:?} at present"
+            ));
         }
         self.members.clone_from(&chosen);
         Ok(chosen)
@@ -370,14 +372,14 @@ impl Injection {
         let mut claims = Vec::new();
         for &member in members {
             let Some(node) = self.cluster().node(member) else {
-                return skip(format!("there is no m{member}"));
+                return skip(format!("member m{member} does not exist"));
             };
             let Ok(claim) = node.claim.clone().try_lock_owned() else {
-                return idle(format!("another fault is at work on m{member}"));
+                return idle(format!("another fault is active on m{member}"));
             };
             // The process crashed, which must not be attributed to this fault.
             if !node.runs() {
-                return idle(format!("m{member} does not run"));
+                return idle(format!("m{member} is not running"));
             }
             claims.push(claim);
             taken.push(node.clone());

@@ -27,7 +27,7 @@ pub(super) async fn isolate(injection: &mut Injection, target: Target) -> FaultR
     let outside = others(injection, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
     let text = format!(
-        "nothing passes between {} and {}",
+        "partition between {} and {}",
         names(&inside),
         names(&outside)
     );
@@ -48,9 +48,9 @@ pub(super) async fn one_way(
         .filter(|(_, to)| inside.contains(to) == inbound)
         .collect();
     let text = if inbound {
-        "the target hears nothing from the others"
+        "packets from the other members to the target are dropped"
     } else {
-        "the others hear nothing from the target"
+        "packets from the target to the other members are dropped"
     };
     hold(injection, one_way, text.to_owned()).await
 }
@@ -82,7 +82,7 @@ pub(super) async fn answers_nobody(injection: &mut Injection, target: Target) ->
     injection.healing();
     let hits = rule.hits().await?;
     rule.remove().await?;
-    injection.healed(format!("its rule is gone after {hits} packets"));
+    injection.healed(format!("firewall rule removed after {hits} packets"));
     Ok(())
 }
 
@@ -90,27 +90,28 @@ pub(super) async fn link(injection: &mut Injection, target: Target) -> FaultResu
     let one = injection.aim(target).await?[0];
     let mut others = others(injection, &[one])?;
     if others.len() < 2 {
-        return skip("there is nobody else to see both");
+        return skip("cutting one link needs a third member that reaches both ends");
     }
     others.shuffle(&mut injection.rng);
     let other = others[0];
     injection.members = vec![one, other];
     let pairs = between(&parties(&[one]), &parties(&[other]));
-    let text = format!("m{one} and m{other} do not see each other, and everybody else sees both");
+    let text =
+        format!("m{one} and m{other} cannot reach each other, but all other members reach both");
     hold(injection, pairs, text).await
 }
 
 pub(super) async fn bridge(injection: &mut Injection) -> FaultResult {
     let mut all = injection.everybody();
     if all.len() < 3 {
-        return skip("a bridge needs two sides");
+        return skip("a bridge needs three members");
     }
     all.shuffle(&mut injection.rng);
     let (middle, sides) = (all[0], &all[1..]);
     let (left, right) = sides.split_at(sides.len() / 2);
     let pairs = between(&parties(left), &parties(right));
     let text = format!(
-        "{} and {} see each other only through m{middle}",
+        "{} and {} are connected only through m{middle}",
         names(left),
         names(right)
     );
@@ -135,14 +136,17 @@ pub(super) async fn ring(injection: &mut Injection) -> FaultResult {
         }
     }
     injection.members = all.clone();
-    let text = format!("each sees only its neighbours in {}", names(&all));
+    let text = format!(
+        "each member reaches only its neighbours in the ring {}",
+        names(&all)
+    );
     hold(injection, pairs, text).await
 }
 
 pub(super) async fn clients(injection: &mut Injection, target: Target) -> FaultResult {
     let inside = injection.aim(target).await?;
     let pairs = between(&parties(&inside), &[Party::Clients]);
-    let text = format!("no client gets through to {}", names(&inside));
+    let text = format!("clients cannot reach {}", names(&inside));
     hold(injection, pairs, text).await
 }
 
@@ -155,7 +159,7 @@ pub(super) async fn flap(injection: &mut Injection, target: Target, period_ms: u
     let network = injection.on_the_network();
     injection.installing();
     let first = Rule::install(&pairs, "", "drop").await?;
-    prove(injection, &pairs, &first, "cut and joined, over and over").await?;
+    prove(injection, &pairs, &first, "flapping partition").await?;
     let mut rule = Some(first);
     let mut cuts = 1;
     while injection.holds() {
@@ -172,13 +176,19 @@ pub(super) async fn flap(injection: &mut Injection, target: Target, period_ms: u
     if let Some(rule) = rule {
         rule.remove().await?;
     }
-    healed(injection, &pairs, &network, &format!(" after {cuts} cuts")).await
+    healed(
+        injection,
+        &pairs,
+        &network,
+        &format!(" after {cuts} partitions"),
+    )
+    .await
 }
 
 pub(super) async fn swizzle(injection: &mut Injection) -> FaultResult {
     let mut all = injection.everybody();
     if all.len() < 2 {
-        return skip("there is nobody to be cut off from");
+        return skip("a partition needs at least two members");
     }
     need("nft")?;
     injection.members = all.clone();
@@ -192,7 +202,7 @@ pub(super) async fn swizzle(injection: &mut Injection) -> FaultResult {
         let alone = between(&parties(&[*member]), &parties(&injection.everybody()));
         let rule = Rule::install(&alone, "", "drop").await?;
         if rules.is_empty() {
-            let text = "the first is cut off, the others follow";
+            let text = "the members are isolated one by one";
             prove(injection, &alone, &rule, text).await?;
         }
         rules.push(rule);
@@ -211,7 +221,13 @@ pub(super) async fn swizzle(injection: &mut Injection) -> FaultResult {
     }
     pairs.sort_unstable();
     pairs.dedup();
-    healed(injection, &pairs, &network, " in another order").await
+    healed(
+        injection,
+        &pairs,
+        &network,
+        " after reconnecting the members in a different order",
+    )
+    .await
 }
 
 /// Returns the members that are not in `inside`.
@@ -219,7 +235,7 @@ fn others(injection: &Injection, inside: &[Member]) -> FaultResult<Vec<Member>> 
     let mut outside = injection.everybody();
     outside.retain(|member| !inside.contains(member));
     if outside.is_empty() {
-        return skip("there is nobody to be cut off from");
+        return skip("a partition needs at least two members");
     }
     Ok(outside)
 }
@@ -253,10 +269,13 @@ async fn prove(
     let hits = rule.hits().await?;
     if open.is_empty() && hits > 0 {
         injection.proved(format!(
-            "{text}: no datagram crosses, {hits} packets dropped"
+            "{text}: no datagram gets through, {hits} packets dropped"
         ));
     } else {
-        injection.unproved(format!("open: {}; {hits} packets dropped", open.join(", ")));
+        injection.unproved(format!(
+            "still reachable: {}; {hits} packets dropped",
+            open.join(", ")
+        ));
     }
     Ok(())
 }
@@ -272,19 +291,19 @@ async fn healed(
         while udp_probe::send(*from, *to, PING).await?.arrived == 0 {
             if network.has_other_faults() {
                 injection.healed(format!(
-                    "its rules are gone{text}; another fault holds the network"
+                    "firewall rules removed{text}; another network fault is still active"
                 ));
                 return Ok(());
             }
             if began.elapsed() > HEAL_TIMEOUT {
                 return Err(Abort::Failed(anyhow::anyhow!(
-                    "nothing gets from {} to {} though the cut is gone",
+                    "{} still cannot reach {} after the partition was healed",
                     from.address(),
                     to.address()
                 )));
             }
         }
     }
-    injection.healed(format!("datagrams cross again{text}"));
+    injection.healed(format!("datagrams get through again{text}"));
     Ok(())
 }

@@ -46,7 +46,7 @@ pub(super) async fn kill_in_start_up(injection: &mut Injection, target: Target) 
         killed += nodes.iter().filter(|node| node.runs()).count();
         kill_all(&nodes).await;
     }
-    injection.proved_if(killed > 0, format!("killed {killed} times while starting"));
+    injection.proved_if(killed > 0, format!("killed {killed} times during startup"));
     injection.healing();
     injection.healed(restart_stopped(&nodes).await?);
     Ok(())
@@ -78,7 +78,7 @@ pub(super) async fn kill_loop(
         killed += 1;
         if killed == 1 {
             let gone = nodes.iter().all(|node| !node.runs());
-            injection.proved_if(gone, format!("killed: {before}, and so on"));
+            injection.proved_if(gone, format!("killed in the first round: {before}"));
         }
         start(&nodes)?;
         injection.claims.clear();
@@ -101,7 +101,7 @@ pub(super) async fn terminate(injection: &mut Injection, target: Target) -> Faul
     let left = stop_gracefully(&nodes).await;
     injection.proved_if(
         left,
-        format!("asked to end: {before}; ended by themselves: {left}"),
+        format!("sent SIGTERM: {before}; exited gracefully: {left}"),
     );
     injection.hold().await;
     injection.healing();
@@ -117,14 +117,14 @@ pub(super) async fn pause(injection: &mut Injection, target: Target) -> FaultRes
         node.signal(Signal::STOP);
     }
     let stopped = in_state(&nodes, true).await;
-    injection.proved_if(stopped, format!("stopped: {}", pids(&nodes)));
+    injection.proved_if(stopped, format!("paused: {}", pids(&nodes)));
     injection.hold().await;
     injection.healing();
     for node in &nodes {
         node.signal(Signal::CONT);
     }
     if !in_state(&nodes, false).await {
-        return Err(anyhow::anyhow!("still stopped: {}", pids(&nodes)).into());
+        return Err(anyhow::anyhow!("still paused: {}", pids(&nodes)).into());
     }
     injection.healed(format!("running: {}", pids(&nodes)));
     Ok(())
@@ -153,7 +153,7 @@ pub(super) fn pids(nodes: &[Arc<Node>]) -> String {
         .iter()
         .map(|node| match node.pid() {
             Some(pid) => format!("m{} is process {pid}", node.member),
-            None => format!("m{} does not run", node.member),
+            None => format!("m{} is not running", node.member),
         })
         .collect();
     pids.join(", ")
@@ -196,10 +196,10 @@ pub(super) async fn restart_stopped(nodes: &[Arc<Node>]) -> anyhow::Result<Strin
     }
     let mut text = pids(nodes);
     if !quiet.is_empty() {
-        text.push_str(&format!("; no answer yet from {}", names(&quiet)));
+        text.push_str(&format!("; no response yet from {}", names(&quiet)));
     }
     if !ended.is_empty() {
-        text.push_str(&format!("; ended again: {}", names(&ended)));
+        text.push_str(&format!("; exited again: {}", names(&ended)));
     }
     Ok(text)
 }

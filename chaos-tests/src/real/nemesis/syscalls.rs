@@ -37,7 +37,7 @@ pub(super) async fn slow(injection: &mut Injection, target: Target, ms: u64) -> 
     injection.installing();
     let tracers = trace(injection, &nodes, SYNCS, &longer(ms)).await?;
     let seen = await_effect(&tracers, "DELAYED", EFFECT_TIMEOUT).await;
-    injection.proved_if(seen > 0, format!("{seen} syncs took {ms} ms longer so far"));
+    injection.proved_if(seen > 0, format!("{seen} fsyncs delayed by {ms} ms so far"));
     injection.hold().await;
     injection.healing();
     let mut seen = 0;
@@ -45,7 +45,7 @@ pub(super) async fn slow(injection: &mut Injection, target: Target, ms: u64) -> 
         seen += tracer.effects("DELAYED");
         tracer.detach().await?;
     }
-    injection.healed(format!("not traced any more, after {seen} slow syncs"));
+    injection.healed(format!("strace detached after {seen} slow fsyncs"));
     Ok(())
 }
 
@@ -79,12 +79,12 @@ pub(super) async fn stall_flusher(
         detach_all(tracers).await?;
         return idle("no flusher thread wrote anything");
     }
-    injection.proved(format!("{seen} writes took {ms} ms longer so far"));
+    injection.proved(format!("{seen} writes delayed by {ms} ms so far"));
     injection.hold().await;
     injection.healing();
     let seen: usize = tracers.iter().map(|tracer| tracer.effects("DELAYED")).sum();
     detach_all(tracers).await?;
-    injection.healed(format!("no longer traced, after {seen} slow writes"));
+    injection.healed(format!("strace detached after {seen} slow writes"));
     Ok(())
 }
 
@@ -118,13 +118,13 @@ pub(super) async fn kill_amid_slow_syncs(
     kill_all(&dying).await;
     injection.proved_if(
         seen > 0,
-        format!("{seen} syncs took {ms} ms longer, then killed: {before}"),
+        format!("{seen} fsyncs delayed by {ms} ms, then killed: {before}"),
     );
     injection.hold().await;
     injection.healing();
     detach_all(tracers).await?;
     let text = restart_stopped(&dying).await?;
-    injection.healed(format!("not traced any more; {text}"));
+    injection.healed(format!("strace detached; {text}"));
     Ok(())
 }
 
@@ -155,7 +155,7 @@ pub(super) async fn fail(
     let ended = nodes.iter().filter(|node| !node.runs()).count();
     drop(excuses);
     let text = restart_stopped(&nodes).await?;
-    injection.healed(format!("{ended} ended because of it; {text}"));
+    injection.healed(format!("{ended} processes exited on the error; {text}"));
     Ok(())
 }
 
@@ -179,7 +179,7 @@ pub(super) async fn fail_reads(injection: &mut Injection, target: Target) -> Fau
     if seen == 0 {
         return idle("nothing was read from the disk");
     }
-    injection.healed(format!("reads are done again; {text}"));
+    injection.healed(format!("reads succeed again; {text}"));
     Ok(())
 }
 
@@ -247,12 +247,12 @@ impl Tracer {
         while !tracer.holds() {
             if let Some(status) = tracer.child.try_wait()? {
                 // The first failed call may already have crashed the process.
-                anyhow::ensure!(tracer.effects("INJECTED") > 0, "strace ended: {status}");
+                anyhow::ensure!(tracer.effects("INJECTED") > 0, "strace exited: {status}");
                 break;
             }
             anyhow::ensure!(
                 began.elapsed() < ATTACH_TIMEOUT,
-                "strace does not get hold of {pid}"
+                "strace did not attach to process {pid}"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
