@@ -145,7 +145,7 @@ fn tenths(nanos: Nanos) -> String {
 /// Formats the table as Markdown, preceded by the line `made_with`.
 pub fn markdown(made_with: &str, rows: &[RowResult]) -> String {
     let mut page = format!(
-        "{made_with}\n\n| What happens | Lasts | {} |\n",
+        "{made_with}\n\n| Fault | Duration | {} |\n",
         HEADS.join(" | ")
     );
     let _ = writeln!(page, "| --- | --- |{}", " --- |".repeat(HEADS.len()));
@@ -170,7 +170,7 @@ pub fn markdown(made_with: &str, rows: &[RowResult]) -> String {
     });
     let missing: String = missing.collect();
     if !missing.is_empty() {
-        let _ = write!(page, "\nWithout figures:\n\n{missing}");
+        let _ = write!(page, "\nMissing measurements:\n\n{missing}");
     }
     page
 }
