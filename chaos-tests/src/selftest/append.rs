@@ -17,11 +17,11 @@ mutations! {
     append::CHECKER {
         "a list loses an element" => lose,
         "a list has an element twice" => repeat,
-        "a list has an element that nobody appended" => invent,
-        "two elements of a list change places" => swap,
-        "a refused transaction appends" => refuse,
-        "a transaction reads a list from before it began" => read_old,
-        "a transaction reads one list of two as it was before" => skew,
+        "a list has an element that was never appended" => invent,
+        "two elements of a list are swapped" => swap,
+        "a failed transaction appends" => refuse,
+        "a transaction reads a stale list" => read_old,
+        "a transaction reads one of two lists stale (read skew)" => skew,
     }
 }
 

@@ -18,22 +18,22 @@ use crate::workload::witness::WITNESS;
 mutations! {
     KEYS:
     leaders::CHECKER {
-        "two members lead in one term" => two_leaders,
-        "a running member's term goes back while it is watched" => |history, rng| go_back(history, rng, |term, _| *term = 0),
-        "a member applies less than it had" => |history, rng| go_back(history, rng, |_, applied| *applied = 0),
+        "two members are leader in one term" => two_leaders,
+        "a running member's reported term decreases" => |history, rng| go_back(history, rng, |term, _| *term = 0),
+        "a member's applied index decreases" => |history, rng| go_back(history, rng, |_, applied| *applied = 0),
     }
     hashes::CHECKER {
-        "members part in their state" => states_part,
-        "a member applies an entry anew and otherwise" => applied_otherwise,
+        "the members' states diverge" => states_part,
+        "a member reapplies an entry with a different result" => applied_otherwise,
         "members hash a revision differently" => keys_part,
     }
     liveness::CHECKER {
-        "a member names another leader in the end" => another_leader,
-        "no member knows of a leader in the end" => no_leader,
-        "a member stays behind in the end" => stays_behind,
-        "a member answers too late" => too_late,
+        "a member reports a different leader at the end" => another_leader,
+        "no member has a leader at the end" => no_leader,
+        "a member still lags at the end" => stays_behind,
+        "a member responds too late" => too_late,
         "a member hangs for a while" => hangs,
-        "a watch of everything stops short of the end" => blind_witness,
+        "a witness misses the last revisions" => blind_witness,
     }
 }
 

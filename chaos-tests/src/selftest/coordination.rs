@@ -28,13 +28,13 @@ use crate::workload::{self, kv_ops};
 mutations! {
     COORDINATION:
     lease::CHECKER {
-        "a lease ends before its time" => end_early,
-        "a lease ends long after its time" => end_late,
-        "a key is left when its lease ends" => leave_key,
+        "a lease expires early" => end_early,
+        "a lease expires far too late" => end_late,
+        "a key outlives its lease" => leave_key,
         "a lease is renewed after it was revoked" => renew_revoked,
-        "a member says too early that a lease is gone" => say_gone,
-        "a member says that less time is left of a lease" => |history, rng| change_left(history, rng, |answer| answer.ttl = 0),
-        "a member says that a lease was granted for longer" => |history, rng| {
+        "a member reports a live lease as expired" => say_gone,
+        "a member reports too short a remaining TTL" => |history, rng| change_left(history, rng, |answer| answer.ttl = 0),
+        "a member reports too long a granted TTL" => |history, rng| {
             change_left(history, rng, |answer| answer.granted_ttl += 1)
         },
     }
@@ -44,47 +44,47 @@ mutations! {
     lease::CHECKER {
         "a lease is granted twice" => grant_twice,
         "a member does not list a lease that it granted" => list_less,
-        "a key is put under a lease that ended" => put_under_ended,
-        "the place of one who still waits is taken away" => take_place,
+        "a key is attached to a lease that has ended" => put_under_ended,
+        "the key of an active waiter is deleted" => take_place,
     }
     exclusion::CHECKER {
         "two clients hold a lock at once" => hold_both,
-        "a lock is answered to a key that is gone" => answer_gone,
-        "a lock is answered out of turn" => answer_out_of_turn,
-        "a lock is answered to another lease" => answer_other,
-        "a guarded write is done by who holds no more" => write_late,
-        "a token goes back" => token_back,
+        "a lock is granted to a deleted key" => answer_gone,
+        "a lock is granted out of order" => answer_out_of_turn,
+        "a lock is granted to another lease" => answer_other,
+        "a former holder's guarded write succeeds" => write_late,
+        "a fencing token decreases" => token_back,
         "a fenced resource loses an update" => lose_update,
-        "a key is gone while its holder counts on it" => lose_hold,
+        "a key is deleted while its holder relies on it" => lose_hold,
     }
     waiters::CHECKER {
-        "a waiter is served before one who came earlier" => serve_early,
-        "a waiter holds by a key that never was" => hold_nothing,
-        "a waiter is not told of its turn" => forget_waiter,
-        "the key of a wait that was given up stays" => keep_given_up,
-        "a key stands in line again that was unlocked" => haunt,
+        "a waiter is served before an earlier one" => serve_early,
+        "a waiter acquires with a key that never existed" => hold_nothing,
+        "the first waiter is never woken" => forget_waiter,
+        "a cancelled wait leaks its key" => keep_given_up,
+        "an unlocked key reappears in the wait queue" => haunt,
     }
     election::CHECKER {
-        "a campaign is won by a key that never was first" => win_gone,
-        "what a deposed leader proclaims is heard" => hear_deposed,
-        "what is proclaimed is not written" => lose_proclamation,
-        "an observer is not told of a leader" => skip_leader,
-        "an observer is not told of a proclamation" => skip_proclamation,
-        "an observer is told twice" => tell_twice,
-        "an observer is told of a leader that never was" => tell_invented,
-        "another is said to lead" => say_other_leads,
+        "a campaign is won by a key that was never first" => win_gone,
+        "a deposed leader's proclamation takes effect" => hear_deposed,
+        "an acknowledged proclamation is not written" => lose_proclamation,
+        "an observer misses a leader" => skip_leader,
+        "an observer misses a proclamation" => skip_proclamation,
+        "an observer receives a duplicate" => tell_twice,
+        "an observer sees a leader that never existed" => tell_invented,
+        "the wrong leader is reported" => say_other_leads,
     }
     queue::CHECKER {
-        "a job is handed to two workers at once" => claim_twice,
+        "a job is delivered to two workers at once" => claim_twice,
         "a job leaves its queue unacknowledged" => lose_job,
         "an acknowledged job is not in its queue" => lose_enqueued,
-        "a job is done twice" => do_twice,
-        "a worse job is claimed first" => claim_worse,
-        "a claim is acknowledged and does not happen" => lose_claim,
+        "a job is completed twice" => do_twice,
+        "a job is claimed out of order" => claim_worse,
+        "a successful claim does not take effect" => lose_claim,
     }
     barrier::CHECKER {
-        "a client passes a barrier that is up" => pass_early,
-        "a double barrier is entered before all have come" => enter_early,
+        "a client passes a closed barrier" => pass_early,
+        "a double barrier is entered before all have arrived" => enter_early,
         "a double barrier is left before all have left" => leave_early,
     }
 }

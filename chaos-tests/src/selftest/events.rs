@@ -15,20 +15,20 @@ use crate::model::Change;
 mutations! {
     KEYS:
     revisions::CHECKER {
-        "no member tells of a revision" => lose_revision,
-        "a member tells only half of a transaction" => tear_at_one,
+        "no member reports a revision" => lose_revision,
+        "a member reports only half of a transaction" => tear_at_one,
         "half of a transaction never happened" => tear_everywhere,
-        "a transaction's effects are in another order" => reorder,
-        "a member has another value" => other_value,
-        "versions are counted wrong" => miscount_versions,
-        "an event has another value before it" => wrong_event_before,
-        "an acknowledged write is forgotten and its revision used again" => forget_write,
-        "an acknowledged write is done twice" => repeat_acknowledged,
-        "a write of unknown outcome is done twice" => repeat_unknown,
-        "a write is there before it was called" => happen_too_early,
-        "a refused write is done" => do_refused,
-        "a write that nobody asked for is there" => invent,
-        "the end of a lease leaves one of its keys" => leave_leased,
+        "a transaction's effects are reordered" => reorder,
+        "a member has a different value" => other_value,
+        "key versions are wrong" => miscount_versions,
+        "an event has the wrong previous value" => wrong_event_before,
+        "an acknowledged write is lost and its revision reused" => forget_write,
+        "an acknowledged write is applied twice" => repeat_acknowledged,
+        "a write with an unknown outcome is applied twice" => repeat_unknown,
+        "a write takes effect before it was invoked" => happen_too_early,
+        "a failed write is applied" => do_refused,
+        "a write appears that no client requested" => invent,
+        "one key of a lease survives the end of the lease" => leave_leased,
     }
 }
 

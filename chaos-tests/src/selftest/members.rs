@@ -11,13 +11,13 @@ use crate::history::{Answer, History, MemberEvent, Nanos, Operation, Outcome, Re
 mutations! {
     MEMBERS:
     CHECKER {
-        "a member that was added is forgotten" => forget,
-        "a member that was removed is there again" => come_back,
-        "a member is there that nobody added" => appear,
-        "a learner is shown without the vote it was given" => lose_vote,
-        "an id is given a second time" => reuse_id,
-        "a member that was removed serves after a start" => serve,
-        "the process of a member that was removed goes on" => go_on,
+        "an added member is missing" => forget,
+        "a removed member reappears" => come_back,
+        "a member appears that was never added" => appear,
+        "a promoted member is listed as a learner" => lose_vote,
+        "a member ID is reused" => reuse_id,
+        "a removed member serves after a restart" => serve,
+        "the process of a removed member keeps running" => go_on,
     }
 }
 

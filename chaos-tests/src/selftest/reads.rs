@@ -19,13 +19,13 @@ const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 mutations! {
     KEYS:
     old_revisions::CHECKER {
-        "a revision that is not compacted is refused" => refuse_as_compacted,
-        "a revision that is there is refused" => refuse_as_future,
+        "an available revision is rejected as compacted" => refuse_as_compacted,
+        "an available revision is rejected as a future revision" => refuse_as_future,
         "a compacted revision is read" => read_compacted,
     }
     final_reads::CHECKER {
-        "a member has another hash" => other_hash,
-        "a member takes no write after everything was healed" => no_write,
+        "a member has a different hash" => other_hash,
+        "a member accepts no write after all faults were healed" => no_write,
     }
 }
 

@@ -11,8 +11,8 @@ use crate::workload::recipes::{ARRIVALS, GUARDED};
 mutations! {
     RECIPES:
     sharing::CHECKER {
-        "two hold what one can hold" => hold_both,
-        "more permits are out than there are" => |history, rng| {
+        "two clients have an exclusive hold at once" => hold_both,
+        "more permits are held than the limit" => |history, rng| {
             change(history, rng, |what| match what {
                 RecipeEvent::Held {
                     share: Share::Permits(_),
@@ -32,7 +32,7 @@ mutations! {
                 _ => None,
             })
         },
-        "an id is given twice" => |history, rng| repeat(history, rng, |what| matches!(what, RecipeEvent::Drew(_))),
+        "an ID is issued twice" => |history, rng| repeat(history, rng, |what| matches!(what, RecipeEvent::Drew(_))),
         "a latch opens early" => open_latch,
     }
     jobs::CHECKER {
@@ -48,8 +48,8 @@ mutations! {
         },
     }
     pace::CHECKER {
-        "a time is started twice" => |history, rng| repeat(history, rng, |what| matches!(what, RecipeEvent::Started(_))),
-        "more is permitted than a rate allows" => |history, rng| {
+        "a schedule's tick runs twice" => |history, rng| repeat(history, rng, |what| matches!(what, RecipeEvent::Started(_))),
+        "a rate limiter exceeds its rate" => |history, rng| {
             change(history, rng, |what| match what {
                 RecipeEvent::Permitted(_) => Some(RecipeEvent::Permitted(1000)),
                 _ => None,
@@ -57,9 +57,9 @@ mutations! {
         },
     }
     following::CHECKER {
-        "a member that is there is not found" => overlook,
-        "a member that has gone is found" => find_gone,
-        "a configuration is used in part" => |history, rng| {
+        "a present member is not listed" => overlook,
+        "a departed member is listed" => find_gone,
+        "a configuration is applied partially" => |history, rng| {
             change(history, rng, |what| match what {
                 RecipeEvent::Used {
                     numbers: (one, other),

@@ -21,27 +21,27 @@ use crate::workload::register::REGISTER;
 mutations! {
     KEYS:
     revisions::CHECKER {
-        "a write says the revision before its own" => lower_revision,
-        "a read returns an old value" => old_value,
-        "a range leaves a key out" => leave_key_out,
+        "a write returns the previous revision" => lower_revision,
+        "a read returns a stale value" => old_value,
+        "a range omits a key" => leave_key_out,
         "a range is not sorted" => unsort,
-        "a range counts wrong" => miscount,
-        "a range does not say that there is more" => no_more,
-        "a write returns another value from before it" => wrong_before,
-        "a deletion counts wrong" => miscount_deleted,
-        "a comparison comes out wrong" => wrong_branch,
+        "a range has the wrong count" => miscount,
+        "a truncated range does not set `more`" => no_more,
+        "a write returns the wrong previous value" => wrong_before,
+        "a deletion has the wrong count" => miscount_deleted,
+        "a transaction takes the wrong branch" => wrong_branch,
     }
     real_time::CHECKER {
-        "a linearizable read is of an old revision" => stale_read,
-        "a serializable read goes back on its member" => go_back,
+        "a linearizable read returns a stale revision" => stale_read,
+        "serializable reads on one member are not monotonic" => go_back,
     }
     linearizable::CHECKER {
-        "a read returns what was overwritten before it" => overwritten,
-        "a read does not find what was written before it" => not_found,
+        "a read returns an overwritten value" => overwritten,
+        "a read misses an earlier write" => not_found,
     }
     real_time::CHECKER {
-        "a member's term goes back" => |history, _| last_header(history).map(|header| header.raft_term = 1),
-        "a member changes its id" => |history, _| last_header(history).map(|header| header.member_id = 0xbad),
+        "the term in a member's response headers decreases" => |history, _| last_header(history).map(|header| header.raft_term = 1),
+        "a member changes its ID" => |history, _| last_header(history).map(|header| header.member_id = 0xbad),
     }
 }
 

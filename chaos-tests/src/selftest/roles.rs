@@ -16,12 +16,12 @@ use crate::workload::roles::ROLES;
 mutations! {
     ROLES:
     CHECKER {
-        "a user reads what it may not" => read,
-        "a user writes what it may not" => write,
-        "a write that is forbidden happens unanswered" => write_unanswered,
-        "a user is refused what it may do" => refuse,
-        "a watch is told of what its user may not read any more" => tell,
-        "a watch goes on without the right to it" => go_on,
+        "a user reads without permission" => read,
+        "a user writes without permission" => write,
+        "a forbidden write with an unknown outcome is applied" => write_unanswered,
+        "a permitted request is denied" => refuse,
+        "a watch receives events after its permission is revoked" => tell,
+        "a watch stays open after its permission is revoked" => go_on,
     }
 }
 

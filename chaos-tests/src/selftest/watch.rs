@@ -18,32 +18,32 @@ use crate::workload::watch::WORKLOAD;
 mutations! {
     KEYS:
     CHECKER {
-        "a watch misses what comes before more" => |history, rng| remove(history, rng, |found| has_events(found) && !found.last),
+        "a watch skips a response" => |history, rng| remove(history, rng, |found| has_events(found) && !found.last),
         "a watch never sees the last events" => lose_last,
         "a watch misses the first event it asked for" => lose_first,
         "a watch misses an event of a transaction" => lose_part,
         "a watch misses a fragment" => lose_fragment,
-        "a watch is told the same twice" => |history, rng| repeat(history, rng, is_whole),
-        "a watch goes back" => swap_messages,
-        "a transaction comes in two messages" => split_transaction,
+        "a watch receives a duplicate" => |history, rng| repeat(history, rng, is_whole),
+        "a watch receives responses out of order" => swap_messages,
+        "a transaction is split across two responses" => split_transaction,
         "a watch sees an event from before its start" => below_start,
-        "a filter lets an event pass" => pass_filter,
-        "a watch is told of a key it is not about" => another_key,
-        "a watch is told another value" => another_value,
-        "a watch is told another previous value" => another_previous,
+        "a filtered event is delivered" => pass_filter,
+        "a watch receives a key outside its range" => another_key,
+        "a watch receives the wrong value" => another_value,
+        "a watch receives the wrong previous value" => another_previous,
         "a previous value is missing" => no_previous,
-        "a previous value comes unasked" => unasked_previous,
-        "progress runs ahead of events" => progress_ahead,
-        "a watch is served before it is answered" => |history, rng| {
+        "a previous value is sent although not requested" => unasked_previous,
+        "a progress notification overtakes events" => progress_ahead,
+        "a watch receives events before it is confirmed" => |history, rng| {
             remove(history, rng, |found| found.response.created && found.served)
         },
-        "a watch is answered twice" => |history, rng| repeat(history, rng, |found| found.response.created),
-        "a watch is ended by a compaction behind it" => ended_behind,
-        "a watch is told of a compaction beyond the true one" => wrong_floor,
-        "a watch below the floor goes on" => not_ended,
-        "a watch is ended without a reason" => ended_silently,
-        "a watch is told of more after its end" => after_end,
-        "a message comes for a watch that nobody has" => stray,
+        "a watch is confirmed twice" => |history, rng| repeat(history, rng, |found| found.response.created),
+        "a watch is cancelled by a compaction that it has passed" => ended_behind,
+        "a watch receives too high a compact revision" => wrong_floor,
+        "a watch below the compact revision is not cancelled" => not_ended,
+        "a watch is cancelled without a reason" => ended_silently,
+        "a watch receives a response after it is cancelled" => after_end,
+        "a response arrives for an unknown watch" => stray,
     }
 }
 
