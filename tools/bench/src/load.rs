@@ -37,7 +37,7 @@ pub struct Shape {
     /// Background clients that read ranges of 1,000 keys. Default: none.
     #[arg(long)]
     readers: Option<usize>,
-    /// Round duration in seconds. Default: 5, or 2 when comparing named measures.
+    /// Round duration in seconds. Default: 5, or 2 when comparing named scenarios.
     #[arg(long)]
     pub seconds: Option<u64>,
 }

@@ -71,7 +71,7 @@ enum Command {
     },
     /// Starts a cluster of each of two servers and benchmarks them in alternating rounds.
     ///
-    /// Runs all measures, or those selected by --only. With --kind or another workload option, runs only that workload.
+    /// Runs all scenarios, or those selected by --only. With --kind or another workload option, runs only that workload.
     Compare {
         #[command(flatten)]
         targets: Targets,
@@ -107,13 +107,13 @@ enum Command {
     Worker(jobs::Worker),
     /// Compares job queues on Baton, Redis and PostgreSQL under the same workload.
     Queues(queues::Options),
-    /// Checks that 100,000 leases keep their locks through a leader kill and a rolling restart, beside etcd.
+    /// Checks that 100,000 leases keep their locks through a leader kill and a rolling restart, and compares with etcd.
     Sessions(acceptance::sessions::Options),
     /// Checks that 500 workers rebalance 10,000 shards within a second with the fewest moves, and write nothing while idle.
     Shards(acceptance::shards::Options),
-    /// Checks that locks stay held and fast at three times the saturating load of bulk reads and writes, beside etcd.
+    /// Checks that locks stay held and fast under a bulk load of three times the saturation throughput, and compares with etcd.
     Overload(acceptance::overload::Options),
-    /// Checks that an hour of locks and jobs under a small storage quota causes no refusal and no growth.
+    /// Checks that an hour of locks and jobs under a small storage quota causes no failed request and no memory or disk growth.
     Soak(acceptance::soak::Options),
 }
 

@@ -48,12 +48,12 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         "HTTP/2 and gRPC",
         &["h2::", "hyper", "tonic", "http::", "tower"],
     ),
-    ("Messages", &["prost", "baton_wire", "baton_proto"]),
+    ("Protobuf", &["prost", "baton_wire", "baton_proto"]),
     ("Tasks and timers", &["tokio", "mio::", "futures_"]),
-    ("Consensus", &["openraft", "batond::raft"]),
+    ("Raft", &["openraft", "batond::raft"]),
     ("Peer streams", &["batond::peer"]),
     (
-        "Log and state store",
+        "Raft log and state store",
         &["batond::storage", "fjall", "lsm_tree"],
     ),
     (
@@ -72,20 +72,20 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         &["memmove", "memcpy", "memcmp", "memset"],
     ),
 ];
-const OTHER: &str = "All else";
+const OTHER: &str = "Other";
 
 #[derive(Args)]
 pub struct Options {
     /// The server executable. Default: batond next to this executable.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Measures to profile, separated by commas. See `compare --list`.
+    /// Scenarios to profile, separated by commas. See `compare --list`.
     #[arg(long, value_delimiter = ',', default_values_t = DEFAULT_SCENARIOS.map(str::to_owned))]
     only: Vec<String>,
     /// Cluster size.
     #[arg(long, default_value_t = 3)]
     members: usize,
-    /// Duration of each measure in seconds.
+    /// Duration of each scenario in seconds.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
     /// Writes the table into this page, between its two markers.
@@ -230,7 +230,7 @@ mod tests {
         let expected = [
             ("Kernel: sockets", 1),
             (OTHER, 1),
-            ("Consensus", 1),
+            ("Raft", 1),
             ("Copies and comparisons", 1),
         ];
         assert_eq!(samples(script), expected.into());

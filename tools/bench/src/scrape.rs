@@ -38,7 +38,9 @@ pub async fn metrics(endpoint: String) -> Result<String> {
     server.write_all(request.as_bytes()).await?;
     let mut response = String::new();
     server.read_to_string(&mut response).await?;
-    let (_, page) = response.split_once("\r\n\r\n").context("no page")?;
+    let (_, page) = response
+        .split_once("\r\n\r\n")
+        .context("the metrics response has no body")?;
     Ok(page.to_owned())
 }
 

@@ -118,7 +118,7 @@ pub async fn run(options: &Options) -> Result<()> {
             let churn = churn.map_or_else(|error| format!("{error:#}"), |churn| churn.summary());
             let (locks, jobs) = (*locks.lock(), *jobs.lock());
             println!(
-                "{:>6} s  {:>7} locks  {:>7} jobs  {} refused  {churn}  memory {} MiB  disk {} MiB",
+                "{:>6} s  {:>7} locks  {:>7} jobs  {} failed  {churn}  memory {} MiB  disk {} MiB",
                 started.elapsed().as_secs(),
                 locks.completed,
                 jobs.completed,
@@ -144,24 +144,27 @@ fn report(
 ) -> Result<()> {
     let counts = |tally: Tally| format!("{} / {}", tally.completed, tally.refused);
     let mut column = vec![
-        ("Locks completed / refused".to_owned(), counts(locks)),
-        ("Jobs completed / refused".to_owned(), counts(jobs)),
-        ("Quota turnovers".to_owned(), digits(churn.turnovers)),
+        ("Locks completed / failed".to_owned(), counts(locks)),
+        ("Jobs completed / failed".to_owned(), counts(jobs)),
+        (
+            "Bytes written, multiple of the quota".to_owned(),
+            digits(churn.turnovers),
+        ),
         ("Compactions".to_owned(), churn.compactions.to_string()),
     ];
     let mut criteria = vec![
         (
             locks.refused == 0 && locks.completed > 0,
-            "no lock was refused".to_owned(),
+            "no lock cycle failed".to_owned(),
         ),
         (
             jobs.refused == 0 && jobs.completed > 0,
-            "no job was refused".to_owned(),
+            "no job cycle failed".to_owned(),
         ),
         (
             churn.turnovers >= f64::from(options.turnovers),
             format!(
-                "the quota was turned over at least {} times",
+                "the writes totalled at least {} times the quota",
                 options.turnovers
             ),
         ),
@@ -239,7 +242,7 @@ impl Churn {
 
     fn summary(&self) -> String {
         format!(
-            "{:>4.1} turnovers  {:>4} compactions",
+            "{:>4.1}x quota written  {:>4} compactions",
             self.turnovers, self.compactions
         )
     }
@@ -269,7 +272,7 @@ impl Cycle {
                 Err(error) => {
                     tally.refused += 1;
                     if tally.refused <= FAILURES_SHOWN {
-                        println!("a {kind} was refused: {error:#}");
+                        println!("a {kind} cycle failed: {error:#}");
                     }
                 }
             }

@@ -96,15 +96,15 @@ pub const ALL: &[Scenario] = &{
     use Topology::{Single, Cluster, FreshSingle, FreshCluster};
     use Work::{AtRate, Handoffs, Idle, Locks, ManyKeys, MemoryAfterPuts, Outage, Renewals, Requests, Watch};
     [
-        on(Cluster, "idle", "No clients", Idle),
+        on(Cluster, "idle", "Idle, no clients", Idle),
         on(Cluster, "put-1", "Puts, 1 client", Requests(Put, ONE)),
         on(Cluster, "put-64", "Puts, 64 clients", Requests(Put, MANY)),
-        on(Cluster, "put-rate-1000", "1,000 puts a second", AtRate(Put, 1000)),
+        on(Cluster, "put-rate-1000", "Puts at a fixed rate of 1,000/s", AtRate(Put, 1000)),
         on(Cluster, "get-1", "Linearizable gets, 1 client", Requests(Get, ONE)),
         on(Cluster, "get-64", "Linearizable gets, 64 clients", Requests(Get, MANY)),
         on(Cluster, "get-serializable-64", "Serializable gets, 64 clients", Requests(GetSerializable, MANY)),
-        on(Cluster, "mixed-64", "Nine linearizable gets to one put, 64 clients", Requests(Mixed, MANY)),
-        on(Cluster, "mixed-rate-2000", "The same, 2,000 a second", AtRate(Mixed, 2000)),
+        on(Cluster, "mixed-64", "90% linearizable gets and 10% puts, 64 clients", Requests(Mixed, MANY)),
+        on(Cluster, "mixed-rate-2000", "90% linearizable gets and 10% puts at a fixed rate of 2,000/s", AtRate(Mixed, 2000)),
         on(Cluster, "range-1000", "Ranges of 1,000 keys, 8 clients", Requests(Range, concurrency(8, 6))),
         on(Cluster, "delete-64", "Deletes, 64 clients", Requests(Delete, MANY)),
         on(Cluster, "add-16", "Compare-and-swap: 16 clients increment one key", Requests(Add, concurrency(16, 6))),
@@ -128,7 +128,7 @@ pub const ALL: &[Scenario] = &{
 /// Looks up a scenario by name.
 pub fn find(name: &str) -> Result<&'static Scenario> {
     let found = ALL.iter().find(|scenario| scenario.name == name);
-    found.with_context(|| format!("unknown measure {name}: see baton-bench compare --list"))
+    found.with_context(|| format!("unknown scenario {name}: see baton-bench compare --list"))
 }
 
 impl Scenario {

@@ -141,7 +141,7 @@ pub async fn run(options: &Options) -> Result<()> {
         ),
         (
             all().all(|it| it.excess() <= 1),
-            "each moved at most one shard more than the minimum".to_owned(),
+            "each join or departure moved at most one shard more than the minimum".to_owned(),
         ),
         (
             idle.entries == 0,
@@ -210,9 +210,9 @@ fn rows(name: &str, rounds: &[Rebalance]) -> Column {
             format!("{name}: min / median / max, ms"),
             spread.map(digits).join(" / "),
         ),
-        (format!("{name}: most moves"), most(|it| it.moves)),
+        (format!("{name}: max shard moves"), most(|it| it.moves)),
         (
-            format!("{name}: most moves above the minimum"),
+            format!("{name}: max shard moves above the optimum"),
             most(Rebalance::excess),
         ),
     ]
@@ -290,7 +290,7 @@ impl Workers {
             }
             ensure!(
                 changed_at.elapsed() < STUCK,
-                "no shard has moved for {STUCK:?}, but {missing} still have to"
+                "no shard has moved for {STUCK:?}, but {missing} moves are outstanding"
             );
         }
     }
