@@ -26,14 +26,16 @@ pub fn are_complete(meetings: &[Meeting], contenders: usize) -> Result<(), Strin
     }
     for (round, meetings) in rounds {
         if meetings.len() != contenders {
-            return Err(format!("{} came to round {round}", meetings.len()));
+            return Err(format!("{} arrived in round {round}", meetings.len()));
         }
         let last = meetings.iter().max_by_key(|meeting| meeting.arrive);
         let first = meetings.iter().min_by_key(|meeting| meeting.pass);
         if let (Some(last), Some(first)) = (last, first)
             && first.pass < last.arrive
         {
-            return Err(format!("did not wait: {first:?}; {last:?}"));
+            return Err(format!(
+                "passed the barrier before the last arrival: {first:?}; {last:?}"
+            ));
         }
     }
     Ok(())

@@ -26,7 +26,7 @@ pub fn are_whole_and_in_order(seen: &[Seen], last: i64) -> Result<usize, String>
         *before = numbers[0];
     }
     match newest.iter().find(|(_, newest)| **newest != last) {
-        Some((who, newest)) => Err(format!("{who} saw {newest} in the end, not {last}")),
+        Some((who, newest)) => Err(format!("{who} saw {newest} at the end, expected {last}")),
         None => Ok(newest.len()),
     }
 }

@@ -23,13 +23,16 @@ pub fn are_given_once(mut all: Vec<Numbers>) -> Result<(), String> {
     all.sort_by_key(|numbers| numbers.first);
     for pair in all.windows(2) {
         if pair[0].end != pair[1].first {
-            return Err(format!("twice or left out: {:?}; {:?}", pair[0], pair[1]));
+            return Err(format!(
+                "ranges overlap or leave a gap: {:?}; {:?}",
+                pair[0], pair[1]
+            ));
         }
     }
     let mut last_asked = i64::MIN;
     for numbers in &all {
         if numbers.given < last_asked {
-            return Err(format!("smaller ones were asked for later: {numbers:?}"));
+            return Err(format!("a later request got a lower range: {numbers:?}"));
         }
         last_asked = last_asked.max(numbers.asked);
     }

@@ -55,7 +55,7 @@ pub fn handoffs(mut holds: Vec<Hold>, permits: u32) -> Result<usize, String> {
     for pair in holds.windows(2) {
         let [first, second] = pair else { continue };
         if first.token == second.token {
-            return Err(format!("one token for two holds: {first}; {second}"));
+            return Err(format!("two holds have the same token: {first}; {second}"));
         }
         handoffs += usize::from(first.who != second.who);
     }
@@ -65,7 +65,7 @@ pub fn handoffs(mut holds: Vec<Hold>, permits: u32) -> Result<usize, String> {
         let mut exclusive = earlier.filter(|first| first.permits + second.permits > permits);
         if let Some(first) = exclusive.find(|first| second.enter < first.leave) {
             return Err(format!(
-                "held before an earlier token left: {first}; {second}"
+                "acquired before a holder with a lower token released: {first}; {second}"
             ));
         }
         let beside = holds.iter().filter(same);
@@ -73,7 +73,7 @@ pub fn handoffs(mut holds: Vec<Hold>, permits: u32) -> Result<usize, String> {
         if beside.iter().map(|hold| hold.permits).sum::<u32>() > permits {
             let beside: Vec<_> = beside.iter().map(ToString::to_string).collect();
             return Err(format!(
-                "more than {permits} at once: {}",
+                "more than {permits} permits were held at once: {}",
                 beside.join("; ")
             ));
         }

@@ -48,7 +48,10 @@ use once::{Word, are_done_once};
 use rate_limit::{Permit, are_within};
 
 #[derive(Parser)]
-#[command(name = "trial", about = "Contenders of any make for one name")]
+#[command(
+    name = "trial",
+    about = "Runs contenders in any language against one recipe, and checks their history"
+)]
 struct Arguments {
     /// Client endpoints, passed to the contenders as given.
     #[arg(long)]
@@ -145,14 +148,14 @@ fn judge_holds(arguments: &Arguments, contenders: &[Contender], holds: Vec<Hold>
         .map(|contender| arguments.turns + usize::from(contender.stays))
         .sum();
     if count != expected {
-        bail!("{count} holds, not {expected}");
+        bail!("{count} holds, expected {expected}");
     }
     let changed = handoffs(holds, arguments.permits).map_err(anyhow::Error::msg)?;
     if changed < contenders.len() {
-        bail!("{changed} handoffs: the contenders did not meet");
+        bail!("only {changed} handoffs: the contenders did not compete");
     }
     println!(
-        "{count} holds of {} contenders, {changed} times from one to another, {} crashes: exclusive and in order",
+        "{count} holds of {} contenders, {changed} handoffs, {} crashes: exclusive and in order",
         contenders.len(),
         arguments.crash.len(),
     );
@@ -163,19 +166,19 @@ fn judge_meetings(arguments: &Arguments, contenders: &[Contender], report: Repor
     let expected = arguments.turns * contenders.len();
     let (met, took) = (report.meetings.len(), report.numbers.len());
     if [met, took] != [expected; 2] {
-        bail!("met {met} times and took numbers {took} times, not {expected}");
+        bail!("{met} barrier passes and {took} counter ranges, expected {expected}");
     }
     are_complete(&report.meetings, contenders.len()).map_err(anyhow::Error::msg)?;
     if let Some(count) = report.seen.iter().find(|seen| **seen != contenders.len()) {
         bail!(
-            "somebody saw {count} members in a group of {}",
+            "a contender saw {count} members in a group of {}",
             contenders.len()
         );
     }
     are_given_once(report.numbers).map_err(anyhow::Error::msg)?;
     are_done_once(&report.works).map_err(anyhow::Error::msg)?;
     println!(
-        "{} rounds of {} contenders: each began once all were there, and no number was given nor work done twice",
+        "{} rounds of {} contenders: the barrier held, no number was issued twice and no task ran twice",
         arguments.turns,
         contenders.len(),
     );
@@ -185,7 +188,7 @@ fn judge_meetings(arguments: &Arguments, contenders: &[Contender], report: Repor
 fn judge_starts(report: &Report) -> Result<()> {
     are_done_once(&report.works).map_err(anyhow::Error::msg)?;
     let starts = report.works.len() / 2;
-    println!("{starts} starts, each at a time of its own");
+    println!("{starts} cron runs, each for a different tick");
     Ok(())
 }
 
@@ -195,19 +198,19 @@ fn judge_shared(arguments: &Arguments, contenders: usize, report: &Report) -> Re
     if report.found.len() == turns {
         are_complete(&report.found, contenders).map_err(anyhow::Error::msg)?;
         println!(
-            "{turns} instances came and went, and each was found by all {contenders} contenders"
+            "{turns} instances registered and left, and each was found by all {contenders} contenders"
         );
     } else if report.permitted.len() == turns {
         let interval = arguments.interval * 1_000_000;
         are_within(&report.permitted, arguments.permits as usize, interval)
             .map_err(anyhow::Error::msg)?;
-        println!("{turns} permits for {contenders} contenders, never too many in any period");
+        println!("{turns} permits for {contenders} contenders, always within the rate");
     } else {
         let saw = are_whole_and_in_order(&report.configured, turns as i64);
         if saw.map_err(anyhow::Error::msg)? != contenders {
-            bail!("not everybody took its turns");
+            bail!("not every contender completed its turns");
         }
-        println!("{turns} changes, whole and in order to all {contenders} contenders");
+        println!("{turns} changes, seen atomically and in order by all {contenders} contenders");
     }
     Ok(())
 }
@@ -268,7 +271,7 @@ fn listen(
                 .map(|contender| (&contender.who, contender.entered))
                 .collect();
             bail!(
-                "not done after {} s, with so many turns: {waiting:?}",
+                "timed out after {} s; turns so far: {waiting:?}",
                 arguments.limit
             );
         };
@@ -345,7 +348,7 @@ impl Contender {
             _ => {}
         }
         let [word, token, time, rest @ ..] = &words[..] else {
-            bail!("{} said {line:?}", self.who);
+            bail!("{} printed the invalid line {line:?}", self.who);
         };
         let (token, time) = (token.parse()?, time.parse()?);
         match (*word, self.inside.take()) {
@@ -376,7 +379,7 @@ impl Contender {
                     ..hold
                 });
             }
-            _ => bail!("{} said {line:?} out of turn", self.who),
+            _ => bail!("{} printed {line:?} out of order", self.who),
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ pub fn are_done_once(said: &[(i64, Word)]) -> Result<(), String> {
         let mut results: Vec<_> = words.iter().filter(|word| ***word != Word::Did).collect();
         results.dedup();
         if times != 1 || results.len() != 1 {
-            return Err(format!("work {work} was done {times} times: {results:?}"));
+            return Err(format!("task {work} ran {times} times: {results:?}"));
         }
     }
     Ok(())

@@ -125,5 +125,5 @@ async fn last<T>(mut answers: Streaming<T>) -> Result<T> {
     while let Some(answer) = answers.message().await? {
         last = Some(answer);
     }
-    last.context("no answer")
+    last.context("no response")
 }

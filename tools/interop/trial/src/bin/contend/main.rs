@@ -39,7 +39,7 @@ async fn main() -> Result<()> {
         [way, endpoints, name, turns, stay] if stay == "stay" => {
             (way, endpoints, name, turns, true)
         }
-        _ => bail!("usage: contend WAY ENDPOINTS NAME TURNS [stay]"),
+        _ => bail!("usage: contend RECIPE ENDPOINTS NAME TURNS [stay]"),
     };
     let turns: usize = turns.parse()?;
     if by_call {
@@ -109,7 +109,7 @@ async fn main() -> Result<()> {
                 be_inside(guard.token().get(), &share, stays).await;
                 guard.release().await?;
             }
-            _ => bail!("{way} is no way to hold something"),
+            _ => bail!("unknown recipe {way}"),
         }
     }
     session.close().await.context("close the session")
@@ -180,7 +180,7 @@ async fn hold(kind: &str, endpoints: &str, name: &str, turns: usize, stays: bool
         "election" => What::Election(name.clone()),
         "queue" => What::Queue(name.clone()),
         "semaphore" => What::Semaphore(name.clone()),
-        _ => bail!("{kind} is nothing to hold"),
+        _ => bail!("unknown resource kind {kind}"),
     };
     let mut wanted = pb::HoldRequest {
         what: Some(what),
@@ -231,7 +231,10 @@ async fn wait_until_held(
 ) -> Result<(Streaming<pb::HoldResponse>, pb::Held)> {
     let mut answers = baton.hold(wanted).await?.into_inner();
     loop {
-        let answer = answers.message().await?.context("no answer any more")?;
+        let answer = answers
+            .message()
+            .await?
+            .context("the response stream ended")?;
         if let Some(Event::Held(held)) = answer.event {
             return Ok((answers, held));
         }

@@ -85,7 +85,10 @@ pub async fn a_service_by_calls(
         };
         let mut found = baton.watch_service(service).await?.into_inner();
         loop {
-            let all = found.message().await?.context("no answer any more")?;
+            let all = found
+                .message()
+                .await?
+                .context("the response stream ended")?;
             let addresses = all.instances.iter().map(|it| &*it.address);
             if are_found(addresses, turn, turns)? {
                 break;
@@ -139,7 +142,7 @@ pub async fn a_configuration_by_calls(
         .into_inner();
     for turn in 0.. {
         let answer = configurations.message().await?;
-        let values = answer.context("no answer any more")?.values;
+        let values = answer.context("the response stream ended")?.values;
         let number = |key| values.get(key).map_or(Ok(0), |text| text.parse::<i64>());
         let one = number("one")?;
         println!("configured {one} {}", number("other")?);
