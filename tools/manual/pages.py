@@ -25,7 +25,7 @@ class Block:
         return f"{self.page}:{self.line} ({self.language})"
 
     def accepts(self, output: str) -> bool:
-        """Whether `output` is what the page promises. Shell commands can run in the background, so their lines have no order."""
+        """Whether `output` is what the page shows. Shell commands can run in the background, so their lines have no order."""
         patterns = [re.escape(line).replace(r"\*", ".*") for line in self.argument.split(" / ") if line]
         lines = [line for line in output.splitlines() if line]
         if len(lines) != len(patterns):
