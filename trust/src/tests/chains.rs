@@ -6,6 +6,7 @@ use crate::Certificate;
 const ACCEPTED: &str = "";
 const UNKNOWN: &str = "unknown authority";
 const NOT_A_CA: &str = "may not sign certificates";
+const BAD_DER: &str = "invalid DER encoding";
 const CRITICAL: &str = "unsupported critical extension";
 
 /// Checks chains whose descriptions may start with `CA` or `LEAF`, the usual extensions of that role.
@@ -148,6 +149,18 @@ fn malformed_certificates_and_unknown_critical_extensions_are_rejected() {
             "must not be critical",
         ),
         (&["CA", "LEAF extendedKeyUsage=DER:05:00"], "malformed"),
+        // A BER boolean, and a distribution point with a relative name.
+        (
+            &["CA", "LEAF basicConstraints=DER:30:03:01:01:01"],
+            "decoded",
+        ),
+        (
+            &[
+                "CA",
+                "LEAF crlDistributionPoints=DER:30:10:30:0e:a0:0c:a1:0a:30:08:06:03:55:04:03:0c:01:61",
+            ],
+            "decoded",
+        ),
         (&["CA", "LEAF,URI:spiffe://a:b/c"], "invalid name"),
         (&["CA", "LEAF,URI:spiffe://a..b/c"], "invalid name"),
         (&["CA", "LEAF certificatePolicies=1.2.3,1.2.3"], "twice"),
@@ -163,7 +176,10 @@ fn encodings_that_openssl_does_not_produce_are_rejected() {
             &b"\x06\x02\x2a\x03"[..],
             "appears twice",
         ),
-        (b"\x0c\x02c1", b"\x0c\x03c1", "invalid subject"),
+        (b"\x0c\x02c1", b"\x0c\x03c1", BAD_DER),
+        // A context-specific tag instead of an OID's, and an OID with a leading zero.
+        (b"\x06\x02\x2a\x04", b"\x86\x02\x2a\x04", BAD_DER),
+        (b"\x06\x02\x2a\x04", b"\x06\x02\x80\x04", BAD_DER),
         (b"\x0c\x02c1", b"\x13\x02c@", "invalid subject"),
         (
             b"\x3d\x04\x03\x02",
@@ -178,6 +194,16 @@ fn encodings_that_openssl_does_not_produce_are_rejected() {
         peer.presented[0] = der.into();
         peer.expect(reason, to);
     }
+}
+
+#[test]
+fn a_key_that_is_not_on_its_curve_is_rejected_even_if_the_chain_does_not_need_it() {
+    let mut peer = Chain::new(&[CA, LEAF]).peer();
+    let mut der = Chain::new(&[CA]).certificate(0).to_vec();
+    let point = der.windows(4).position(|it| it == b"\x03\x42\x00\x04");
+    der[point.unwrap() + 4] ^= 1;
+    peer.presented.push(der.into());
+    peer.expect("key is malformed", "an unused intermediate");
 }
 
 #[test]
@@ -225,6 +251,7 @@ fn name_constraints_apply_to_every_alternative_name() {
         ("permitted;IP:10.0.0.0/255.0.0.0", ",IP:11.0.0.1", false),
         ("permitted;IP:10.0.0.0/255.0.0.0", ",IP:::1", false),
         ("excluded;IP:10.0.0.0/255.0.0.0", ",IP:10.1.2.3", false),
+        ("excluded;IP:10.0.0.0/255.0.0.0", ",IP:::ffff:a00:1", false),
         (
             "permitted;URI:example.com",
             ",URI:spiffe://u@a.example.com:1/x",

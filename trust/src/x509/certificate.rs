@@ -12,7 +12,7 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 use super::name_constraints::NameConstraints;
 use super::names::Names;
 use super::policies::Policies;
-use super::{key, subject};
+use super::{der, grammar, key, subject};
 use crate::error::rejected;
 
 /// A parsed X.509 certificate.
@@ -38,6 +38,8 @@ pub(super) struct Extensions<'a> {
     /// Whether an extended key usage is present and lacks `clientAuth`.
     pub(super) forbids_clients: bool,
     pub(super) names: Names<'a>,
+    /// The DER of all subject alternative names, including types that `names` omits.
+    pub(super) encoded_names: Option<&'a [u8]>,
     pub(super) name_constraints: Option<NameConstraints<'a>>,
     pub(super) policies: Policies<'a>,
     /// A critical extension that is not fully understood.
@@ -54,17 +56,20 @@ impl<'a> Certificate<'a> {
     }
 
     fn try_parse(der: &'a [u8]) -> Result<Self, String> {
-        let (rest, parsed) = X509Certificate::from_der(der).map_err(|error| error.to_string())?;
+        if !grammar::CERTIFICATE.matches(der) {
+            return Err("invalid DER encoding".to_owned());
+        }
+        let (_, parsed) = X509Certificate::from_der(der).map_err(|error| error.to_string())?;
         let common_name = subject::common_name(parsed.subject()).ok_or("invalid subject")?;
         subject::common_name(parsed.issuer()).ok_or("invalid issuer")?;
-        let violation = if !rest.is_empty() {
-            Some("trailing data")
-        } else if parsed.version().0 > X509Version::V3.0 {
+        let violation = if parsed.version().0 > X509Version::V3.0 {
             Some("unknown version")
         } else if parsed.raw_serial().first().is_none_or(|byte| *byte >= 0x80) {
             Some("negative serial number")
-        } else if parsed.signature != parsed.signature_algorithm {
+        } else if !has_one_algorithm(der) {
             Some("the inner and outer signature algorithms differ")
+        } else if parsed.signature_value.unused_bits != 0 {
+            Some("the signature is not a whole number of bytes")
         } else {
             None
         };
@@ -144,6 +149,10 @@ impl<'a> Certificate<'a> {
 
 impl<'a> Extensions<'a> {
     fn add(&mut self, extension: &X509Extension<'a>) -> Result<(), &'static str> {
+        let rule = grammar::extension(extension.oid.as_bytes());
+        if rule.is_some_and(|rule| !rule.matches(extension.value)) {
+            return Err("cannot be decoded");
+        }
         let mut is_handled = true;
         match extension.parsed_extension() {
             ParsedExtension::BasicConstraints(constraints) => {
@@ -159,17 +168,18 @@ impl<'a> Extensions<'a> {
             }
             ParsedExtension::SubjectAlternativeName(names) => {
                 // x509-parser also reads the constructed form of an email address, DNS name, URI or IP address.
-                let encoded = subject::fields(extension.value).ok_or("cannot be decoded")?;
+                let encoded = der::fields(extension.value).ok_or("cannot be decoded")?;
                 let mut tags = encoded.iter().map(|(tag, _)| *tag);
                 if tags.any(|tag| matches!(tag, 0xa1 | 0xa2 | 0xa6 | 0xa7)) {
                     return Err("has an invalid name");
                 }
                 self.names = Names::parse(&names.general_names)?;
+                self.encoded_names = Some(extension.value);
                 is_handled = self.names != Names::default();
             }
             ParsedExtension::NameConstraints(constraints) => {
                 // x509-parser silently drops a malformed list of excluded names.
-                let encoded = subject::fields(extension.value).ok_or("cannot be decoded")?;
+                let encoded = der::fields(extension.value).ok_or("cannot be decoded")?;
                 let excluded = encoded.iter().find(|(tag, _)| *tag == 0xa1);
                 if constraints.excluded_subtrees.is_none()
                     && excluded.is_some_and(|(_, list)| !list.is_empty())
@@ -197,7 +207,7 @@ impl<'a> Extensions<'a> {
                 }
             }
             ParsedExtension::ExtendedKeyUsage(_) | ParsedExtension::CRLDistributionPoints(_) => {}
-            ParsedExtension::ParseError { .. } if is_parsed_by_go(&extension.oid) => {
+            ParsedExtension::ParseError { .. } if rule.is_some() => {
                 return Err("cannot be decoded");
             }
             _ => is_handled = false,
@@ -209,13 +219,14 @@ impl<'a> Extensions<'a> {
     }
 }
 
-/// Returns whether Go decodes the extension, and therefore rejects a malformed one even if it is not critical.
-fn is_parsed_by_go(extension: &Oid<'_>) -> bool {
-    // 2.5.29.N and the authority information access, 1.3.6.1.5.5.7.1.1.
-    matches!(
-        extension.as_bytes(),
-        [0x55, 0x1d, 14 | 15 | 17 | 19 | 30..=33 | 35..=37 | 54] | [0x2b, 6, 1, 5, 5, 7, 1, 1]
-    )
+/// Returns whether the signature algorithm has the same encoding inside and outside the signed part.
+fn has_one_algorithm(certificate: &[u8]) -> bool {
+    let fields = der::fields(certificate).unwrap_or_default();
+    let [(_, signed), outer, ..] = fields[..] else {
+        return false;
+    };
+    let mut inner = der::elements(signed).into_iter().flatten();
+    inner.find(|(tag, _)| *tag == der::SEQUENCE) == Some(outer)
 }
 
 /// An empty list and `anyExtendedKeyUsage` allow every purpose.

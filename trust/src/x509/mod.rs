@@ -2,10 +2,12 @@
 //!
 //! webpki cannot be configured to apply them. It rejects a trusted certificate that is presented directly, a leaf with
 //! `CA:TRUE`, version 1, critical policies and short wildcards. It accepts an issuer without `keyCertSign`, and ignores a root's
-//! dates, basic constraints and extended key usage. Here, x509-parser decodes the certificates and the crypto provider verifies
-//! the signatures.
+//! dates, basic constraints and extended key usage. Here, x509-parser decodes the certificates, `grammar` rejects the
+//! encodings that Go rejects, and the crypto provider verifies the signatures.
 
 mod certificate;
+mod der;
+mod grammar;
 mod key;
 mod name_constraints;
 mod names;

@@ -83,7 +83,10 @@ impl<'a> NameConstraints<'a> {
         let (permitted, excluded) = (&self.permitted, &self.excluded);
         let address = names.addresses.iter().find(|address| {
             let contains = |network: &[u8]| is_in_network(**address, network);
-            !allows(&permitted.networks, &excluded.networks, contains)
+            // An IPv4-mapped address is valid for the IPv4 host, but would be checked against the IPv6 ranges.
+            let is_mapped = address.to_canonical() != **address;
+            let has_ranges = !permitted.networks.is_empty() || !excluded.networks.is_empty();
+            is_mapped && has_ranges || !allows(&permitted.networks, &excluded.networks, contains)
         });
         let dns = names
             .dns

@@ -6,7 +6,7 @@ use tokio_rustls::rustls::CertificateError;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::signature::{self, Algorithm};
-use super::{Certificate, policies};
+use super::{Certificate, key, policies};
 use crate::error::rejected;
 
 /// Maximum number of candidate issuers per verification, which bounds the work that a peer can cause. Same as in Go.
@@ -36,13 +36,18 @@ pub(crate) fn verify(
     algorithms: &[Algorithm],
 ) -> Result<(), CertificateError> {
     let leaf = Certificate::parse(presented)?;
-    let intermediates: Result<Vec<_>, _> = others.iter().map(Certificate::parse).collect();
+    let intermediates = others.iter().map(Certificate::parse);
+    let intermediates = intermediates.collect::<Result<Vec<_>, _>>()?;
     leaf.check_key()?;
+    // Go rejects a malformed key even in a certificate that the chain does not need.
+    for intermediate in &intermediates {
+        key::check_encoding(intermediate.parsed.public_key())?;
+    }
     check_extensions(&leaf)?;
     check_dates(&leaf, now)?;
     let mut search = Search {
         roots,
-        intermediates: &intermediates?,
+        intermediates: &intermediates,
         purpose,
         now,
         algorithms,
@@ -89,7 +94,7 @@ impl Search<'_> {
         for (issuer, is_root) in roots.chain(intermediates.map(|it| (it, false))) {
             self.candidates_left = (self.candidates_left.checked_sub(1))
                 .ok_or_else(|| rejected("the certificate chain has too many possible issuers"))?;
-            if chain.iter().any(|known| is_same_entity(known, issuer)) {
+            if is_in_chain(issuer, chain) {
                 continue;
             }
             let longer = [chain, &[issuer]].concat();
@@ -111,11 +116,16 @@ impl Search<'_> {
     }
 }
 
-/// Detects cycles among cross-signed certificates.
-fn is_same_entity(one: &Certificate<'_>, other: &Certificate<'_>) -> bool {
-    one.subject() == other.subject()
-        && one.spki() == other.spki()
-        && one.extensions.names == other.extensions.names
+/// Detects cycles among cross-signed certificates: the same subject, key and alternative names.
+fn is_in_chain(candidate: &Certificate<'_>, chain: &[&Certificate<'_>]) -> bool {
+    let own = candidate.extensions.encoded_names;
+    chain
+        .iter()
+        .filter(|it| it.subject() == candidate.subject() && it.spki() == candidate.spki())
+        .map(|it| it.extensions.encoded_names)
+        // Go stops comparing once only one side has alternative names. It may then use up its candidates on a cycle, and fail.
+        .take_while(|names| names.is_some() == own.is_some())
+        .any(|names| names == own)
 }
 
 fn check_extensions(certificate: &Certificate<'_>) -> Result<(), CertificateError> {

@@ -1,12 +1,10 @@
 //! Distinguished names. x509-parser silently drops a malformed attribute and all that follow, which could change the common name.
 
-use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::x509::X509Name;
 
-// The first bytes of DER elements.
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const OID: u8 = 0x06;
+use super::der::{OID, SEQUENCE, SET, elements};
+
+// The tags of string types.
 const UTF8_STRING: u8 = 0x0c;
 const NUMERIC_STRING: u8 = 0x12;
 const PRINTABLE_STRING: u8 = 0x13;
@@ -41,23 +39,6 @@ pub(super) fn common_name(name: &X509Name<'_>) -> Option<String> {
     Some(common_name)
 }
 
-/// Returns the [`elements`] of the sequence that starts `der`.
-pub(super) fn fields(der: &[u8]) -> Option<Vec<(u8, &[u8])>> {
-    let (_, contents) = *elements(der)?.first()?;
-    elements(contents)
-}
-
-/// Splits DER into the first byte and the contents of each element.
-fn elements(mut der: &[u8]) -> Option<Vec<(u8, &[u8])>> {
-    let mut elements = Vec::new();
-    while let Some(&tag) = der.first() {
-        let (rest, element) = Any::from_der(der).ok()?;
-        elements.push((tag, element.data));
-        der = rest;
-    }
-    Some(elements)
-}
-
 /// Decodes a string of one of the types that Go supports.
 fn text(tag: u8, bytes: &[u8]) -> Option<String> {
     let latin1 = |is_allowed: fn(&u8) -> bool| {
@@ -77,8 +58,9 @@ fn text(tag: u8, bytes: &[u8]) -> Option<String> {
                 return None;
             };
             let units = units.strip_suffix(&[[0, 0]]).unwrap_or(units).iter();
+            let is_character = |it: &char| !matches!(it, '\u{fdd0}'..='\u{fdef}' | '\u{fffe}'..);
             units
-                .map(|unit| char::from_u32(u16::from_be_bytes(*unit).into()))
+                .map(|unit| char::from_u32(u16::from_be_bytes(*unit).into()).filter(is_character))
                 .collect()
         }
         _ => None,
