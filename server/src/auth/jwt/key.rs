@@ -1,5 +1,7 @@
 //! JWT signing methods and their keys.
 
+use p521::ecdsa::signature::{Signer, Verifier};
+use p521::pkcs8::DecodePrivateKey;
 use ring::error::KeyRejected;
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -19,14 +21,23 @@ pub(super) enum Key {
     /// A key pair. Without the private key, it can only verify.
     Pair {
         private: Option<PrivateKey>,
-        public: UnparsedPublicKey<Vec<u8>>,
+        public: Vec<u8>,
+        verification: Verification,
     },
+}
+
+#[derive(Debug)]
+pub(super) enum Verification {
+    Ring(&'static dyn VerificationAlgorithm),
+    /// ring lacks this curve.
+    P521,
 }
 
 #[derive(Debug)]
 pub(super) enum PrivateKey {
     Rsa(RsaKeyPair, &'static dyn RsaEncoding),
     Ecdsa(EcdsaKeyPair),
+    P521(Box<p521::ecdsa::SigningKey>),
     Ed25519(Ed25519KeyPair),
 }
 
@@ -34,12 +45,13 @@ pub(super) enum PrivateKey {
 struct Method {
     key_type: KeyType,
     signing: Signing,
-    verification: &'static dyn VerificationAlgorithm,
+    verification: Verification,
 }
 
 enum Signing {
     Rsa(&'static dyn RsaEncoding),
     Ecdsa(&'static EcdsaSigningAlgorithm),
+    P521,
     Ed25519,
 }
 
@@ -48,13 +60,13 @@ fn describe(key_type: KeyType) -> &'static str {
         KeyType::Rsa => "an RSA key of 2048 to 4096 bits",
         KeyType::P256 => "an EC key on the curve P-256",
         KeyType::P384 => "an EC key on the curve P-384",
+        KeyType::P521 => "an EC key on the curve P-521",
         KeyType::Ed25519 => "an Ed25519 key",
     }
 }
 
-/// ring has no curve P-521, so there is no `ES512`.
 const METHODS: &str =
-    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384 or HS512";
+    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512, EdDSA, HS256, HS384 or HS512";
 
 fn secret_method(name: &str) -> Option<hmac::Algorithm> {
     Some(match name {
@@ -70,7 +82,7 @@ fn method(name: &str) -> Option<Method> {
     let rsa = |encoding, verification: &'static RsaParameters| Method {
         key_type: KeyType::Rsa,
         signing: Signing::Rsa(encoding),
-        verification,
+        verification: Verification::Ring(verification),
     };
     Some(match name {
         "RS256" => rsa(&ring::RSA_PKCS1_SHA256, &ring::RSA_PKCS1_2048_8192_SHA256),
@@ -82,17 +94,22 @@ fn method(name: &str) -> Option<Method> {
         "ES256" => Method {
             key_type: KeyType::P256,
             signing: Signing::Ecdsa(&ring::ECDSA_P256_SHA256_FIXED_SIGNING),
-            verification: &ring::ECDSA_P256_SHA256_FIXED,
+            verification: Verification::Ring(&ring::ECDSA_P256_SHA256_FIXED),
         },
         "ES384" => Method {
             key_type: KeyType::P384,
             signing: Signing::Ecdsa(&ring::ECDSA_P384_SHA384_FIXED_SIGNING),
-            verification: &ring::ECDSA_P384_SHA384_FIXED,
+            verification: Verification::Ring(&ring::ECDSA_P384_SHA384_FIXED),
+        },
+        "ES512" => Method {
+            key_type: KeyType::P521,
+            signing: Signing::P521,
+            verification: Verification::P521,
         },
         "EdDSA" => Method {
             key_type: KeyType::Ed25519,
             signing: Signing::Ed25519,
-            verification: &ring::ED25519,
+            verification: Verification::Ring(&ring::ED25519),
         },
         _ => return None,
     })
@@ -120,7 +137,7 @@ impl Key {
         };
         let private = options.private_key.map(|path| {
             let read = method.private_key(&KeyFile::private(path)?);
-            read.map_err(|error| not_taken(path, &error.to_string()))
+            read.map_err(|error| not_taken(path, &error))
         });
         let private = private.transpose()?;
         let public = options.public_key.map(|path| {
@@ -134,7 +151,7 @@ impl Key {
                 ));
             }
             (None, Some(public)) => public,
-            (Some(private), None) => private.public().to_vec(),
+            (Some(private), None) => private.public(),
             (Some(private), Some(public)) if private.public() == public => public,
             (Some(_), Some(_)) => {
                 let [public, private] = [options.public_key, options.private_key];
@@ -147,7 +164,8 @@ impl Key {
         };
         Ok(Self::Pair {
             private,
-            public: UnparsedPublicKey::new(method.verification, public),
+            public,
+            verification: method.verification,
         })
     }
 
@@ -168,6 +186,10 @@ impl Key {
                 let signature = key.sign(&random, message).ok()?;
                 Some(signature.as_ref().to_vec())
             }
+            PrivateKey::P521(key) => {
+                let signature: p521::ecdsa::Signature = key.try_sign(message).ok()?;
+                Some(signature.to_bytes().to_vec())
+            }
             PrivateKey::Ed25519(key) => Some(key.sign(message).as_ref().to_vec()),
         }
     }
@@ -175,24 +197,46 @@ impl Key {
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
         match self {
             Self::Secret(key) => hmac::verify(key, message, signature).is_ok(),
-            Self::Pair { public, .. } => public.verify(message, signature).is_ok(),
+            Self::Pair {
+                public,
+                verification,
+                ..
+            } => verification.accepts(public, message, signature),
+        }
+    }
+}
+
+impl Verification {
+    fn accepts(&self, public: &[u8], message: &[u8], signature: &[u8]) -> bool {
+        match self {
+            Self::Ring(algorithm) => {
+                let key = UnparsedPublicKey::new(*algorithm, public);
+                key.verify(message, signature).is_ok()
+            }
+            Self::P521 => p521::ecdsa::VerifyingKey::from_sec1_bytes(public)
+                .and_then(|key| {
+                    key.verify(message, &p521::ecdsa::Signature::from_slice(signature)?)
+                })
+                .is_ok(),
         }
     }
 }
 
 impl PrivateKey {
-    fn public(&self) -> &[u8] {
+    fn public(&self) -> Vec<u8> {
         match self {
-            Self::Rsa(key, _) => key.public_key().as_ref(),
-            Self::Ecdsa(key) => key.public_key().as_ref(),
-            Self::Ed25519(key) => key.public_key().as_ref(),
+            Self::Rsa(key, _) => key.public_key().as_ref().to_vec(),
+            Self::Ecdsa(key) => key.public_key().as_ref().to_vec(),
+            Self::P521(key) => key.verifying_key().to_sec1_point(false).as_bytes().to_vec(),
+            Self::Ed25519(key) => key.public_key().as_ref().to_vec(),
         }
     }
 }
 
 impl Method {
-    fn private_key(&self, file: &KeyFile) -> Result<PrivateKey, KeyRejected> {
+    fn private_key(&self, file: &KeyFile) -> Result<PrivateKey, String> {
         let der = file.der();
+        let explain = |error: KeyRejected| error.to_string();
         Ok(match self.signing {
             Signing::Rsa(encoding) => {
                 let key = if file.is_pkcs1() {
@@ -200,20 +244,29 @@ impl Method {
                 } else {
                     RsaKeyPair::from_pkcs8(der)
                 };
-                PrivateKey::Rsa(key?, encoding)
+                PrivateKey::Rsa(key.map_err(explain)?, encoding)
             }
             Signing::Ecdsa(algorithm) => {
                 let random = SystemRandom::new();
-                PrivateKey::Ecdsa(match file.sec1() {
+                let key = match file.sec1() {
                     Some((private, public)) => EcdsaKeyPair::from_private_key_and_public_key(
                         algorithm, private, public, &random,
-                    )?,
-                    None => EcdsaKeyPair::from_pkcs8(algorithm, der, &random)?,
-                })
+                    ),
+                    None => EcdsaKeyPair::from_pkcs8(algorithm, der, &random),
+                };
+                PrivateKey::Ecdsa(key.map_err(explain)?)
+            }
+            Signing::P521 => {
+                let key = match file.is_sec1() {
+                    true => p521::SecretKey::from_sec1_der(der).ok(),
+                    false => p521::SecretKey::from_pkcs8_der(der).ok(),
+                };
+                PrivateKey::P521(Box::new(key.ok_or("cannot parse the key")?.into()))
             }
             // openssl and Go leave out the public key.
             Signing::Ed25519 => {
-                PrivateKey::Ed25519(Ed25519KeyPair::from_pkcs8_maybe_unchecked(der)?)
+                let key = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der);
+                PrivateKey::Ed25519(key.map_err(explain)?)
             }
         })
     }
@@ -229,7 +282,7 @@ impl Method {
             Signing::Rsa(_) => {
                 key_file::rsa_bytes(&key).is_some_and(|bytes| (256..=1024).contains(&bytes))
             }
-            Signing::Ecdsa(_) => key.first() == Some(&4),
+            Signing::Ecdsa(_) | Signing::P521 => key.first() == Some(&4),
             Signing::Ed25519 => key.len() == 32,
         };
         if is_usable {

@@ -3,8 +3,8 @@
 use pem::Pem;
 use x509_parser::asn1_rs::{Any, Class, FromDer, Tag};
 use x509_parser::oid_registry::{
-    OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384, OID_PKCS1_RSAENCRYPTION,
-    OID_SIG_ED25519,
+    OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384, OID_NIST_EC_P521,
+    OID_PKCS1_RSAENCRYPTION, OID_SIG_ED25519,
 };
 use x509_parser::prelude::{AlgorithmIdentifier, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::RSAPublicKey;
@@ -15,6 +15,7 @@ pub(super) enum KeyType {
     Rsa,
     P256,
     P384,
+    P521,
     Ed25519,
 }
 
@@ -30,6 +31,7 @@ impl KeyType {
             _ if id.algorithm != OID_KEY_TYPE_EC_PUBLIC_KEY => None,
             curve if curve == OID_EC_P256 => Some(Self::P256),
             curve if curve == OID_NIST_EC_P384 => Some(Self::P384),
+            curve if curve == OID_NIST_EC_P521 => Some(Self::P521),
             _ => None,
         }
     }
@@ -88,9 +90,14 @@ impl KeyFile {
         self.0.tag().starts_with("RSA ")
     }
 
+    /// Whether this is an EC key in SEC1 format.
+    pub fn is_sec1(&self) -> bool {
+        self.0.tag().starts_with("EC ")
+    }
+
     /// Returns the private and public parts of an EC key in SEC1 format.
     pub fn sec1(&self) -> Option<(&[u8], &[u8])> {
-        if !self.0.tag().starts_with("EC ") {
+        if !self.is_sec1() {
             return None;
         }
         let is_public = |it: &Any<'_>| it.class() == Class::ContextSpecific && it.tag() == Tag(1);

@@ -92,6 +92,36 @@ fn a_public_key_verifies_but_cannot_sign() {
     }
 }
 
+/// rcgen cannot generate P-521 keys.
+#[test]
+fn es512_works_with_the_key_files_of_openssl() {
+    let files = Files::new();
+    let path = |name: &str| format!("{}/{name}", files.0.path().display());
+    for arguments in [
+        "ecparam -genkey -name secp521r1 -out sec1",
+        "pkey -in sec1 -out pkcs8",
+        "pkey -in sec1 -pubout -out public",
+        "ecparam -genkey -name secp521r1 -out other",
+    ] {
+        let mut openssl = std::process::Command::new("openssl");
+        let status = openssl
+            .args(arguments.split(' '))
+            .current_dir(&files.0)
+            .status();
+        assert!(
+            status
+                .expect("this test needs the openssl program")
+                .success()
+        );
+    }
+    let verifies = Jwt::new(&options("ES512", None, Some(&path("public")))).unwrap();
+    for (file, is_valid) in [("sec1", true), ("pkcs8", true), ("other", false)] {
+        let signs = Jwt::new(&options("ES512", Some(&path(file)), None)).unwrap();
+        let token = signs.sign("alice", 7, NOW).unwrap();
+        assert_eq!(verifies.verify(&token, NOW).is_some(), is_valid, "{file}");
+    }
+}
+
 #[test]
 fn every_key_format_is_parsed() {
     let files = Files::new();
@@ -190,7 +220,13 @@ fn an_unusable_key_is_rejected_with_its_file_name() {
         ("HS256", None, Some(&public), "priv-key", "needs"),
         ("RS256", None, None, "pub-key", "needs"),
         ("none", Some(&private), None, "none", "is not supported"),
-        ("ES512", Some(&private), None, "ES512", "is not supported"),
+        (
+            "ES512",
+            Some(&private),
+            None,
+            &private,
+            "an EC key on the curve P-521",
+        ),
     ] {
         let error = Jwt::new(&options(method, private_key, public_key)).expect_err(method);
         assert!(error.contains(path) && error.contains(why), "{error}");
