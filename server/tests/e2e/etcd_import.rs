@@ -440,6 +440,43 @@ async fn members_with_different_states_refuse_and_a_survivor_can_be_forced() {
     assert_eq!(value(&servers.client(), "k").await.unwrap(), "v");
 }
 
+/// A quorum of empty members would elect the importing one, even if that member lagged behind the others in etcd.
+#[tokio::test]
+async fn members_without_etcd_data_do_not_confirm_a_migration() {
+    let Some(mut servers) = Servers::start(3, &[]).await else {
+        return;
+    };
+    servers.swap().await;
+    let [importing, others @ ..] = &mut servers.cluster.members[..] else {
+        unreachable!("the cluster has members");
+    };
+    importing.start_with(&owned(&[MIGRATE])).expect("start");
+    until_logged(importing, WAITING).await;
+    for member in others {
+        fs::remove_dir_all(member.data_directory()).expect("etcd's data");
+        member.start_with(&owned(&[MIGRATE])).expect("start");
+        until_logged(member, "data directory has no etcd data; waiting").await;
+    }
+    assert!((0..3).all(|at| !servers.path(at, "member/meta.json").exists()));
+}
+
+/// They would form a second quorum with the same cluster ID.
+#[tokio::test]
+async fn members_that_a_forced_survivor_removed_refuse_to_migrate() {
+    let Some(mut servers) = Servers::start(3, &[]).await else {
+        return;
+    };
+    servers.swap().await;
+    let [survivor, removed, _] = &mut servers.cluster.members[..] else {
+        unreachable!("the cluster has three members");
+    };
+    let flags = owned(&[MIGRATE, "--force-new-cluster"]);
+    survivor.start_with(&flags).expect("start");
+    survivor.serves().await.expect("the member serves");
+    let refusal = startup_error(removed.command_with(&owned(&[MIGRATE]))).await;
+    assert!(refusal.contains("without this member"), "{refusal}");
+}
+
 #[tokio::test]
 async fn added_and_updated_members_and_learners_keep_their_ids_and_roles() {
     let Some(mut servers) = Servers::start(1, &[]).await else {
