@@ -71,7 +71,7 @@ async fn queue_commands_read_jobs_from_standard_input_and_print_them() {
     assert!(server.ctl("queue list q").await.out.contains("1 dead"));
     assert_eq!(server.ctl("queue pop q").await.out, "b\n");
     assert_eq!(server.ctl("queue pop q").await.out, "a\nb\n");
-    assert_eq!(server.ctl("queue revive q").await.out, "1 jobs requeued\n");
+    assert_eq!(server.ctl("queue revive q").await.out, "1 jobs are back\n");
 }
 
 #[tokio::test]
@@ -351,10 +351,7 @@ async fn follow_prints_all_values_after_each_change() {
 #[tokio::test]
 async fn a_member_is_in_its_group_while_its_command_runs() {
     let server = Server::start().await;
-    assert_eq!(
-        server.ctl("group list g").await.out,
-        "Group g has no members\n"
-    );
+    assert_eq!(server.ctl("group list g").await.out, "Nobody is in g\n");
     let mut watch = Background::start(&server.address, &["group", "watch", "g"]);
     let join = ["group", "join", "g", "a", "busy", "--", "sleep", "600"];
     let member = Background::start(&server.address, &join);
@@ -374,10 +371,7 @@ async fn a_member_whose_command_exits_immediately_leaves_its_group() {
     let server = Server::start().await;
     for _ in 0..5 {
         assert_eq!(server.ctl("group join g m -- true").await.code, Some(0));
-        assert_eq!(
-            server.ctl("group list g").await.out,
-            "Group g has no members\n"
-        );
+        assert_eq!(server.ctl("group list g").await.out, "Nobody is in g\n");
     }
 }
 
@@ -492,7 +486,7 @@ async fn why_lists_the_busy_and_waiting_workers_of_a_queue() {
     let mut worker = Background::with_script(&server.address, "queue pop q --label=alice", script);
     assert_eq!(worker.line().await, "began");
     let list = server.ctl("queue list q").await.out;
-    assert!(list.starts_with("1 jobs, 1 of them claimed"), "{list}");
+    assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");
     let _waiting = Background::start(&server.address, &["queue", "pop", "q", "--label=bob"]);
     let why = async || server.ctl("why --queue q").await.out;
     while why().await.lines().count() < 2 {}

@@ -419,7 +419,7 @@ async fn candidates(context: &Context, name: &str) -> Result<()> {
         });
     }
     if rows.is_empty() {
-        return output::print(format!("Election {name} has no leader or candidates\n"));
+        return output::print(format!("Nobody leads {name}, or wants to\n"));
     }
     let columns = [
         Column::Text("PLACE"),

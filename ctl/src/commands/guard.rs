@@ -65,7 +65,7 @@ async fn list(context: &Context) -> Result<()> {
         });
     }
     if guards.is_empty() {
-        return output::print("there are no write guards\n");
+        return output::print("there are no guards\n");
     }
     let cells = guards
         .into_iter()

@@ -76,7 +76,7 @@ fn print(context: &Context, holds: Vec<PastHold>) -> Result<()> {
         });
     }
     if holds.is_empty() {
-        return output::print("no holds have been recorded\n");
+        return output::print("nobody has held it since holds are recorded\n");
     }
     let columns = [
         Column::Text("LOCK"),

@@ -85,14 +85,14 @@ impl Queue {
                     true => manage::revive_all(context, &name).await?,
                     false => with_queue(context, &name, async |it| it.revive(&jobs).await).await?,
                 };
-                output::print(format!("{count} jobs requeued\n"))
+                output::print(format!("{count} jobs are back\n"))
             }
             Self::Discard(Discard { name, jobs, all }) => {
                 let count = match all {
                     true => manage::discard_all(context, &name).await?,
                     false => with_queue(context, &name, async |it| it.discard(&jobs).await).await?,
                 };
-                output::print(format!("{count} jobs discarded\n"))
+                output::print(format!("{count} jobs are gone\n"))
             }
         }
     }
@@ -183,7 +183,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
     }
     if context.output.is_simple() {
         output::print(format!(
-            "{} jobs, {} of them claimed, {} workers idle\n",
+            "{} jobs, {} of them taken, {} workers idle\n",
             info.jobs,
             info.claims.len(),
             info.idle.len()
@@ -196,7 +196,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
         } = counts;
         if delayed + behind + dead > 0 {
             output::print(format!(
-                "{delayed} delayed, {behind} blocked by their ordering group; {dead} dead\n"
+                "{delayed} delayed, {behind} behind others of their group; {dead} dead\n"
             ))?;
         }
         if status.paused {

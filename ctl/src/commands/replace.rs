@@ -125,7 +125,7 @@ async fn wait_for(
     };
     let (members, name) = waiting(&format!("waiting for {name}"), serves).await?;
     let cluster = members.header.unwrap_or_default().cluster_id;
-    let text = format!("Member {name} replaced: {new:x} is now serving in cluster {cluster:x}");
+    let text = format!("Member {name} is {new:x} now, and serves in cluster {cluster:x}");
     context.output.print(&Reply::MembersChanged(&members, text))
 }
 

@@ -238,10 +238,10 @@ impl Driver for Cli {
             }
             Call::Revive(id) => run(&format!("queue revive * {id}"))
                 .await?
-                .replace(" jobs requeued", ""),
+                .replace(" jobs are back", ""),
             Call::Discard(id) => run(&format!("queue discard * {id}"))
                 .await?
-                .replace(" jobs discarded", ""),
+                .replace(" jobs are gone", ""),
             call => self.manage(name, call).await?,
         })
     }
@@ -265,10 +265,10 @@ impl Cli {
         };
         let time = |time: Option<Duration>| time.map(|time| format!("{time:?}"));
         Ok(match call {
-            Call::ReviveAll => run("queue revive *").await?.replace(" jobs requeued", ""),
+            Call::ReviveAll => run("queue revive *").await?.replace(" jobs are back", ""),
             Call::DiscardAll => run("queue discard * --all")
                 .await?
-                .replace(" jobs discarded", ""),
+                .replace(" jobs are gone", ""),
             Call::SetPolicy(new) => {
                 let flags = [
                     flag("attempts", new.attempts),
