@@ -30,7 +30,7 @@ trap 'echo "failed in line $LINENO" >&2' ERR
 ./quickstart() {
     cp "$ROOT/quickstart" .
     mkdir target
-    ln -s "$PROGRAMS" target/debug
+    ln -s "$PROGRAMS" target/quickstart
     CARGO_TARGET_DIR=target command ./quickstart > quickstart.out &
     until grep -qs 'Web UI' quickstart.out; do kill -0 $!; sleep 0.1; done
 }
