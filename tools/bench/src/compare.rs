@@ -18,16 +18,16 @@ use crate::usage;
 /// Selects scenarios and output files.
 #[derive(Args)]
 pub struct Options {
-    /// Runs only these measures, separated by commas. `compare --list` lists them.
+    /// Runs only these scenarios, separated by commas. `compare --list` lists them.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Lists all measures and exits.
+    /// Lists all scenarios and exits.
     #[arg(long)]
     list: bool,
     /// Skips the initial A/A test, which compares the first server with itself to estimate noise.
     #[arg(long)]
     no_noise: bool,
-    /// Writes the raw results to this file, keeping its existing results for other measures of the same servers.
+    /// Writes the raw results to this file, keeping its existing results for other scenarios of the same servers.
     #[arg(long)]
     json: Option<PathBuf>,
     /// Writes tables and plots from the --json results into this page, between its two markers.
@@ -64,7 +64,7 @@ pub async fn run(targets: &Targets, options: &Options, time: Duration) -> Result
     let (servers, machine) = (targets.versions()?, host::describe());
     println!("{} / {} on {machine}", servers[0], servers[1]);
     println!(
-        "Medians of {} rounds of {time:?}; ratios with their per-round minimum and maximum",
+        "Medians of {} rounds of {time:?}, their ratio, and the range of the per-round ratios",
         targets.rounds
     );
     let mut results = match &options.json {
@@ -182,7 +182,7 @@ fn print(scenario: &Scenario, rounds: &Rounds) {
             Metric::OwnCpuMicros => String::new(),
             _ => format!(
                 "{:>8.2}  ({:.2} to {:.2})",
-                ratio.median, ratio.min, ratio.max
+                ratio.of_medians, ratio.min, ratio.max
             ),
         };
         println!("  {:<15}{a:>11.1}{b:>11.1}{ratio}", metric.name());

@@ -66,7 +66,7 @@ fn tables(results: &Results) -> String {
         Metric::P50Micros,
         Metric::P99Micros,
     ];
-    text.push_str("| What happens | Per second | CPU, µs | p50, ms | p99, ms |\n| --- | --- | --- | --- | --- |\n");
+    text.push_str("| Workload | Operations/s | CPU per operation, µs | p50, ms | p99, ms |\n| --- | --- | --- | --- | --- |\n");
     let rows = measured(results).filter(|(_, rounds)| rounds.contains_key(&Metric::PerSecond));
     for (scenario, rounds) in rows {
         let _ = write!(text, "| {}<br>`{}` ", scenario.about, scenario.name);
@@ -81,10 +81,10 @@ fn tables(results: &Results) -> String {
         for (metric, values) in rounds {
             if let Some(what) = row_label(*metric) {
                 let [a, b] = values.each_ref().map(|v| digits(median(v.iter().copied())));
-                let ratio = Ratio::of(values).median;
+                let ratio = ratio_and_spread(values);
                 let _ = writeln!(
                     text,
-                    "| {}: {what}<br>`{}` | {a} | {b} | {ratio:.2} |",
+                    "| {}: {what}<br>`{}` | {a} | {b} | {ratio} |",
                     scenario.about, scenario.name
                 );
             }
@@ -97,7 +97,7 @@ fn tables(results: &Results) -> String {
         };
         let _ = writeln!(
             text,
-            "\n{a} against itself, round by round (`{name}`): {} for the rate, {} for CPU.",
+            "\nNoise: when {a} runs `{name}` against itself, the per-round ratios are {} for throughput and {} for CPU time.",
             spread(Metric::PerSecond),
             spread(Metric::CpuMicros),
         );
@@ -134,7 +134,17 @@ fn cell(metric: Metric, rounds: &Rounds) -> String {
     let [a, b] = values
         .each_ref()
         .map(|v| digits(median(v.iter().copied()) / unit));
-    format!("{a} / {b}<br>**{:.2}**", Ratio::of(values).median)
+    format!("{a} / {b}<br>{}", ratio_and_spread(values))
+}
+
+/// Formats the ratio of the medians, and the range of the per-round ratios.
+fn ratio_and_spread(values: &[Vec<f64>; 2]) -> String {
+    let ratio = Ratio::of(values);
+    let spread = match values[0].len() {
+        1 => "one run".to_owned(),
+        _ => format!("{:.2}–{:.2}", ratio.min, ratio.max),
+    };
+    format!("**{:.2}** ({spread})", ratio.of_medians)
 }
 
 /// Returns the label of a metric that gets its own row instead of a column.
@@ -147,13 +157,13 @@ fn row_label(metric: Metric) -> Option<&'static str> {
         | Metric::OwnCpuMicros => return None,
         Metric::MemoryMib => "memory, MiB",
         Metric::RestartedMemoryMib => "memory after a restart, MiB",
-        Metric::DiskBytes => "disk space for a key, bytes",
-        Metric::StartSeconds => "start, s",
-        Metric::BackupSeconds => "a snapshot, s",
+        Metric::DiskBytes => "disk space per key, bytes",
+        Metric::StartSeconds => "startup time, s",
+        Metric::BackupSeconds => "snapshot time, s",
         Metric::BackupMemoryMib => "memory after a snapshot, MiB",
         Metric::CatchUpSeconds => "catch-up of a new member, s",
         Metric::IdleMillis => "CPU time of all members per second, ms",
-        Metric::OutageMillis => "longest time without service, ms",
+        Metric::OutageMillis => "longest outage, ms",
     })
 }
 
@@ -181,7 +191,7 @@ fn ratios(results: &Results) -> Chart {
         let marks = [(Metric::PerSecond, false), (Metric::CpuMicros, true)].map(
             |(metric, less_is_better)| {
                 let ratio = Ratio::of(rounds.get(&metric)?);
-                let (at, from, to) = (ratio.median, ratio.min, ratio.max);
+                let (at, from, to) = (ratio.of_medians, ratio.min, ratio.max);
                 Some(if less_is_better {
                     Mark {
                         at: 1.0 / at,
@@ -200,7 +210,7 @@ fn ratios(results: &Results) -> Chart {
         row.marks.iter().any(Option::is_some).then_some(row)
     });
     Chart {
-        title: "Baton as a multiple of etcd: further right is better",
+        title: "Baton's throughput and CPU efficiency relative to etcd (higher is better)",
         series: ["operations per second", "operations per CPU second"].map(str::to_owned),
         unit: "x",
         rows: rows.collect(),

@@ -28,17 +28,18 @@ pub struct Results {
 
 /// Ratio of the first server to the second, over all rounds.
 pub struct Ratio {
-    pub median: f64,
+    /// The ratio of the two medians, so that it matches the figures that are reported next to it.
+    pub of_medians: f64,
     pub min: f64,
     pub max: f64,
 }
 
 impl Ratio {
-    /// Pairs adjacent rounds, which ran under the most similar conditions.
+    /// `min` and `max` pair adjacent rounds, which ran under the most similar conditions.
     pub fn of([a, b]: &[Vec<f64>; 2]) -> Self {
         let ratios = || a.iter().zip(b).map(|(a, b)| a / b);
         Self {
-            median: median(ratios()),
+            of_medians: median(a.iter().copied()) / median(b.iter().copied()),
             min: ratios().fold(f64::INFINITY, f64::min),
             max: ratios().fold(0.0, f64::max),
         }
@@ -122,6 +123,12 @@ mod tests {
         old.save(&file)?;
         let servers = ["new", "new"].map(str::to_owned);
         Results::continued(&file, servers, String::new(), only)
+    }
+
+    #[test]
+    fn the_ratio_matches_the_medians_and_the_spread_pairs_rounds() {
+        let ratio = Ratio::of(&[vec![1.0, 4.0, 9.0], vec![4.0, 1.0, 2.0]]);
+        assert_eq!((ratio.of_medians, ratio.min, ratio.max), (2.0, 0.25, 4.5));
     }
 
     #[test]
