@@ -205,7 +205,7 @@ pub struct BumpRevision {
     #[prost(bool, tag = "2")]
     pub mark_compacted: bool,
 }
-/// Invalidates what a lost cluster may have issued. Appended during disaster recovery, never proposed.
+/// Invalidates the counter values and holds that a lost cluster may have issued. Appended during disaster recovery, never proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Invalidate {
     /// Added to every counter.
@@ -317,7 +317,7 @@ pub struct QueueFinish {
     /// This and the following fields apply to `FAIL`.
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
-    /// Maximum number of attempts, or 0 for that of the queue's policy.
+    /// Maximum number of attempts, or 0 to use the queue's policy.
     #[prost(uint32, tag = "6")]
     pub attempts: u32,
     /// Replaces the backoff of the queue's policy.
@@ -384,7 +384,7 @@ pub struct QueueClaim {
     /// Maximum number of jobs.
     #[prost(uint32, tag = "3")]
     pub most: u32,
-    /// Maximum number of attempts, or 0 for that of the queue's policy.
+    /// Maximum number of attempts, or 0 to use the queue's policy.
     #[prost(uint32, tag = "4")]
     pub attempts: u32,
     /// 0 for the caller's own claim. For a handoff, the create revision of the worker's key in the wait queue. A waiter receives

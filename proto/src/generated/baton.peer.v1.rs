@@ -345,7 +345,7 @@ pub struct MembersResponse {
     #[prost(message, optional, tag = "6")]
     pub migration: ::core::option::Option<Migration>,
 }
-/// What a member has imported from etcd. The cluster ID next to it is derived from the imported state.
+/// Summary of the state that a member has imported from etcd. `MembersResponse.cluster_id` is derived from that state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Migration {
     #[prost(int64, tag = "1")]

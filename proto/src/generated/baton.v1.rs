@@ -157,7 +157,7 @@ pub struct OpenSessionRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenSessionResponse {
-    /// ID of the session, which is also that of its lease.
+    /// ID of the session, which is also the ID of its lease.
     #[prost(int64, tag = "1")]
     pub session: i64,
     /// TTL of the session, in milliseconds.
@@ -235,7 +235,7 @@ pub struct AcquireRequest {
     #[prost(int64, tag = "1")]
     pub session: i64,
     /// ID of the hold. Required. Use a counter that starts at 1 for each session, and take its next value just before the first
-    /// attempt: a new ID must be higher than that of every hold that has ended, or the call fails with `STALE_HOLD_ID`.
+    /// attempt: a new ID must exceed the ID of every hold that has ended, or the call fails with `STALE_HOLD_ID`.
     #[prost(uint64, tag = "2")]
     pub id: u64,
     /// Worker to register. Required for a `shard_group`. Replaces any worker with the same ID.
@@ -416,7 +416,7 @@ pub struct ShardGroupConfig {
 /// A worker of a shard group. A group has at most 2,000 workers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardWorker {
-    /// ID within the group. Required. An ID that starts with `~` is temporary: no shard waits for its return.
+    /// ID within the group. Required. An ID that starts with `~` is temporary, so `rejoin_delay_ms` does not apply to it.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     /// Address at which routers reach the worker, at most 256 bytes. An ownership keeps the address that it was granted with.
@@ -431,7 +431,7 @@ pub struct SetShardGroupRequest {
     /// Name of the group.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// Settings to change. Absent timeouts keep their stored value, and so do the shards without `count` and `names`.
+    /// Settings to change. Absent timeouts keep their stored value. If neither `count` nor `names` is set, the shards stay the same.
     #[prost(message, optional, tag = "2")]
     pub config: ::core::option::Option<ShardGroupConfig>,
     /// Leaves an existing group unchanged, so that every worker may make this call at startup.
@@ -481,7 +481,7 @@ pub struct ShardWorkerInfo {
     /// Number of shards that the worker owns, including those that it has yet to release.
     #[prost(uint32, tag = "3")]
     pub shards: u32,
-    /// Whether an operator drains the worker.
+    /// Whether an operator has drained the worker.
     #[prost(bool, tag = "4")]
     pub draining: bool,
 }
@@ -611,7 +611,7 @@ pub struct DrainShardWorkerRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainShardWorkerResponse {
-    /// Whether a member has this ID.
+    /// Whether a worker with this ID is currently a member of the group.
     #[prost(bool, tag = "1")]
     pub is_member: bool,
 }
@@ -639,10 +639,10 @@ pub struct SyncShardsResponse {
     /// has just released can still be listed, so never start work twice for the same shard and fencing token.
     #[prost(message, repeated, tag = "1")]
     pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
-    /// Identifies the content of `shards`.
+    /// Opaque version of `shards`, to send in the next request.
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// Whether `version` is that of the request, in which case `shards` is omitted.
+    /// Whether `version` equals the `version` of the request, in which case `shards` is omitted.
     #[prost(bool, tag = "3")]
     pub unchanged: bool,
     /// Whether the worker is registered with this session.
@@ -786,7 +786,7 @@ pub struct HoldRequest {
     #[prost(int64, tag = "14")]
     pub fencing_token: i64,
     /// Maximum number of attempts per job of a `queue`. A job that has already had this many is dead-lettered instead of delivered.
-    /// A claim that ends without an acknowledgement, failure or return counts as an attempt. Default: that of the queue's policy, or
+    /// A claim that ends without an acknowledgement, failure or return counts as an attempt. Default: the queue's policy, or
     /// unlimited.
     #[prost(uint32, tag = "19")]
     pub attempts: u32,
@@ -974,7 +974,7 @@ pub mod lost {
     )]
     #[repr(i32)]
     pub enum Code {
-        /// The member runs a release without loss codes.
+        /// The member runs an older version that does not report a code.
         Unspecified = 0,
         /// The session's lease has expired or was revoked.
         SessionExpired = 1,
@@ -1620,9 +1620,9 @@ pub struct TakeJobsRequest {
     /// How long to wait if no job is available, in milliseconds. Default: no wait.
     #[prost(uint32, tag = "3")]
     pub wait_ms: u32,
-    /// Visibility timeout, in milliseconds. Default: that of the queue's policy, or 30 s. Minimum: three Raft heartbeat intervals
+    /// Visibility timeout, in milliseconds. Default: the queue's policy, or 30 s. Minimum: three Raft heartbeat intervals
     /// (`--heartbeat-interval`). This is the TTL of a new session; an existing `session` keeps its own. If this field is unset and the
-    /// policy has another timeout than `session`, the server opens a new session once the old one claims no more jobs.
+    /// policy has a different timeout than `session`, the server opens a new session once the old one claims no more jobs.
     #[prost(uint32, tag = "4")]
     pub time_limit_ms: u32,
     /// Session from the previous response, so that all of a worker's claims share one lease. If it is 0 or has expired, the server
@@ -1633,7 +1633,7 @@ pub struct TakeJobsRequest {
     #[prost(int64, tag = "5")]
     pub session: i64,
     /// Maximum number of attempts per job. A job that has already had this many is dead-lettered instead of delivered. An expired
-    /// claim counts as an attempt. Default: that of the queue's policy, or unlimited.
+    /// claim counts as an attempt. Default: the queue's policy, or unlimited.
     #[prost(uint32, tag = "6")]
     pub attempts: u32,
     /// Value that other clients see for this worker, such as a host name.
@@ -1675,7 +1675,7 @@ pub struct NextJobsRequest {
     pub acknowledge: ::prost::alloc::vec::Vec<DoneJob>,
     /// Whether `session` is a lease that the client renews itself. The server then neither renews nor replaces it, and `safe_ms` is
     /// 0. Concurrent calls may share the lease. The call fails with `NOT_FOUND`, and has no effect, if it would claim with a lease
-    /// that has expired. It fails with `UNIMPLEMENTED` while a member runs a release without this RPC.
+    /// that has expired. It fails with `UNIMPLEMENTED` while a member runs a version without this RPC.
     #[prost(bool, tag = "9")]
     pub client_renews: bool,
     /// Ends an earlier call whose outcome is unknown: repeat its request and request ID with this field set. The response reports what
@@ -1714,7 +1714,7 @@ pub struct ExtendJobRequest {
     /// Fencing token of the claim.
     #[prost(int64, tag = "3")]
     pub fencing_token: i64,
-    /// New visibility timeout, in milliseconds from now. Default: that of the queue's policy, or 30 s.
+    /// New visibility timeout, in milliseconds from now. Default: the queue's policy, or 30 s.
     #[prost(uint32, tag = "4")]
     pub time_limit_ms: u32,
 }
@@ -1816,7 +1816,7 @@ pub struct FailJobRequest {
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// Maximum number of attempts, including this one, after which the job is dead-lettered. 1 dead-letters it immediately. Default:
-    /// that of the queue's policy, or unlimited.
+    /// the queue's policy, or unlimited.
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
     /// Delay before the retry, in milliseconds. Default: the backoff of the queue's policy; see `QueuePolicy`.
@@ -2658,7 +2658,7 @@ pub struct Quota {
     /// Requests that each member accepts at once from the user.
     #[prost(uint32, tag = "7")]
     pub burst: u32,
-    /// Total size of the live keys and values. Of a queue, only the payloads and their keys count.
+    /// Total size of the live keys and values. For a queue, only the payloads and their keys count.
     #[prost(uint64, tag = "8")]
     pub used_bytes: u64,
     /// Number of live keys. A job counts as one key.
@@ -2795,7 +2795,7 @@ pub mod past_hold {
         }
     }
 }
-/// A reference to something that an operator can look at.
+/// A reference to a resource, such as a lock, a queue or a member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Resource {
     /// Type of the resource.
@@ -2887,10 +2887,10 @@ pub mod resource {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetOverviewRequest {
-    /// How long a client must have held a lock while another waits for `LONG_HOLD`, in milliseconds. Default: 60 s.
+    /// Threshold for the `LONG_HOLD` problem: how long a client has held a lock that has waiters, in milliseconds. Default: 60 s.
     #[prost(uint64, optional, tag = "1")]
     pub long_hold_ms: ::core::option::Option<u64>,
-    /// How long a queue's oldest available job must have waited for `BACKLOG`, in milliseconds. Default: 60 s.
+    /// Threshold for the `BACKLOG` problem: how long a queue's oldest available job has waited, in milliseconds. Default: 60 s.
     #[prost(uint64, optional, tag = "2")]
     pub backlog_ms: ::core::option::Option<u64>,
 }
@@ -2900,7 +2900,7 @@ pub struct Overview {
     /// The problems, most severe first: up to 100 of each kind.
     #[prost(message, repeated, tag = "1")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
-    /// Number of further problems.
+    /// Number of problems omitted from `problems`.
     #[prost(uint64, tag = "2")]
     pub problems_omitted: u64,
     /// Baton's version on this member.
@@ -2921,7 +2921,7 @@ pub struct Overview {
     /// This member's storage quota, or 0 if it has none.
     #[prost(uint64, tag = "8")]
     pub quota_bytes: u64,
-    /// Counts of what the caller may read.
+    /// Counts of the resources that the caller may read.
     #[prost(message, optional, tag = "9")]
     pub totals: ::core::option::Option<Totals>,
 }
@@ -2990,10 +2990,10 @@ pub struct Problem {
     /// Urgency of the problem.
     #[prost(enumeration = "problem::Severity", tag = "2")]
     pub severity: i32,
-    /// Description for a person, including the name of the resource.
+    /// Human-readable description, including the name of the resource.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
-    /// The cause.
+    /// The resource that has the problem.
     #[prost(message, optional, tag = "4")]
     pub resource: ::core::option::Option<Resource>,
 }
@@ -3018,7 +3018,7 @@ pub mod problem {
         NoQuorum = 1,
         /// An alarm is raised.
         Alarm = 2,
-        /// Clients wait for each other. The resource is the one that the newest of them waits for.
+        /// The wait-for graph has a cycle. `resource` is the one that the newest waiter in the cycle waits for.
         Deadlock = 3,
         /// A key that belongs to no client is first in the wait queue of a lock.
         LockBlocked = 4,
@@ -3103,11 +3103,11 @@ pub mod problem {
     )]
     #[repr(i32)]
     pub enum Severity {
-        /// Something is degraded.
+        /// A resource is degraded.
         Warning = 0,
-        /// Something is unavailable.
+        /// A resource is unavailable.
         Critical = 1,
-        /// May be intended, and needs no action then.
+        /// Informational. Needs no action if the condition is intended.
         Notice = 2,
     }
     impl Severity {
@@ -3288,7 +3288,7 @@ pub struct DescribeLockResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetWaitGraphRequest {}
-/// Who waits for whom.
+/// The wait-for graph of clients, and its deadlocks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WaitGraph {
     /// Up to 500 edges. Omits the waiters that the caller may not read.
@@ -3317,10 +3317,10 @@ pub struct WaitEdge {
     /// The waiting client.
     #[prost(message, optional, tag = "1")]
     pub waiter: ::core::option::Option<WaitNode>,
-    /// A client that is ahead of it in the wait queue.
+    /// A client that is ahead of `waiter` in the wait queue.
     #[prost(message, optional, tag = "2")]
     pub blocker: ::core::option::Option<WaitNode>,
-    /// What it waits for. Absent if the caller may not read it.
+    /// The resource that `waiter` waits for. Absent if the caller may not read it.
     #[prost(message, optional, tag = "3")]
     pub resource: ::core::option::Option<Resource>,
     /// Fencing token of the waiter in that wait queue, for `Release`.
@@ -3367,7 +3367,7 @@ pub struct DescribeSessionRequest {
     #[prost(int64, tag = "1")]
     pub session: i64,
 }
-/// A lease and what depends on it.
+/// A lease and the resources that depend on it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SessionInfo {
     /// ID of the lease.
@@ -3379,14 +3379,14 @@ pub struct SessionInfo {
     /// State of the lease. Absent if the leader did not reply.
     #[prost(message, optional, tag = "3")]
     pub lease: ::core::option::Option<LeaseStatus>,
-    /// What the session holds, waits for or is a member of, as far as the caller may read it. At most 1000.
+    /// Resources that the session holds, waits for or is a member of. Omits those that the caller may not read. At most 1000.
     #[prost(message, repeated, tag = "4")]
     pub uses: ::prost::alloc::vec::Vec<SessionUse>,
-    /// Whether the session has further `uses`.
+    /// Whether `uses` was truncated.
     #[prost(bool, tag = "5")]
     pub truncated: bool,
 }
-/// A session's part in a resource.
+/// A session's hold on, wait for or membership in a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionUse {
     /// The resource.
@@ -3473,7 +3473,7 @@ pub struct InstanceInfo {
     /// The session that registered it, without `uses`. Absent if the instance has no lease.
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionInfo>,
-    /// Whether an operator drains it, as opposed to the instance itself.
+    /// Whether the drain was requested by an operator rather than by the instance itself.
     #[prost(bool, tag = "3")]
     pub drained: bool,
 }
@@ -3615,7 +3615,7 @@ pub struct QueueSample {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetDiagnosticsRequest {}
-/// A member's part of a bug report.
+/// One member's data for a bug report.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Diagnostics {
     /// Baton's version, with the commit.
@@ -3887,9 +3887,9 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "CloseSession"));
             self.inner.unary(req, path, codec).await
         }
-        /// Streams the status of a session's holds: first of all holds, then of each hold that changes, and a keepalive every third of
-        /// the TTL, at most 10 s apart. The stream renews nothing, and its end has no effect. To resume after an error, call again on any
-        /// member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
+        /// Streams the status of a session's holds: a snapshot of all holds, then each change, and a keepalive every third of the TTL,
+        /// at most 10 s apart. The stream does not renew the session, and closing it releases nothing. To resume after an error, call
+        /// again on any member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
         ///
         /// POST /v1/session/watch
         pub async fn watch_session(
@@ -4001,8 +4001,8 @@ pub mod baton_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
-        /// with `Acquire`. Removed shards are handed back like shards that move. Fails with `NOT_FOUND` if the group does not exist and
-        /// the request has no shards.
+        /// with `Acquire`. The owner of a removed shard is asked to release it, as in a rebalance. Fails with `NOT_FOUND` if the group
+        /// does not exist and the request has no shards.
         ///
         /// POST /v1/shards/set
         pub async fn set_shard_group(
@@ -4107,7 +4107,8 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "DeleteShardGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves a worker's shards to other workers and gives it no more, or undoes that. The drain outlasts a restart of the worker.
+        /// Drains a worker: moves its shards to other workers and assigns it no new ones. `undo` ends the drain. The drain persists across
+        /// restarts of the worker.
         ///
         /// POST /v1/shards/drain
         pub async fn drain_shard_worker(
@@ -4162,7 +4163,7 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SyncShards"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, also if the ownership
+        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, even if the ownership
         /// was lost. Idempotent.
         ///
         /// POST /v1/shards/release
@@ -5488,7 +5489,7 @@ pub mod baton_client {
             self.inner.unary(req, path, codec).await
         }
         /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
-        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token is not that of the current holder.
+        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token does not belong to the current holder.
         ///
         /// POST /v1/once/complete
         pub async fn complete_once(
@@ -6321,9 +6322,9 @@ pub mod baton_server {
             >
             + std::marker::Send
             + 'static;
-        /// Streams the status of a session's holds: first of all holds, then of each hold that changes, and a keepalive every third of
-        /// the TTL, at most 10 s apart. The stream renews nothing, and its end has no effect. To resume after an error, call again on any
-        /// member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
+        /// Streams the status of a session's holds: a snapshot of all holds, then each change, and a keepalive every third of the TTL,
+        /// at most 10 s apart. The stream does not renew the session, and closing it releases nothing. To resume after an error, call
+        /// again on any member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
         ///
         /// POST /v1/session/watch
         async fn watch_session(
@@ -6376,8 +6377,8 @@ pub mod baton_server {
             tonic::Status,
         >;
         /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
-        /// with `Acquire`. Removed shards are handed back like shards that move. Fails with `NOT_FOUND` if the group does not exist and
-        /// the request has no shards.
+        /// with `Acquire`. The owner of a removed shard is asked to release it, as in a rebalance. Fails with `NOT_FOUND` if the group
+        /// does not exist and the request has no shards.
         ///
         /// POST /v1/shards/set
         async fn set_shard_group(
@@ -6414,7 +6415,8 @@ pub mod baton_server {
             tonic::Response<super::DeleteShardGroupResponse>,
             tonic::Status,
         >;
-        /// Moves a worker's shards to other workers and gives it no more, or undoes that. The drain outlasts a restart of the worker.
+        /// Drains a worker: moves its shards to other workers and assigns it no new ones. `undo` ends the drain. The drain persists across
+        /// restarts of the worker.
         ///
         /// POST /v1/shards/drain
         async fn drain_shard_worker(
@@ -6436,7 +6438,7 @@ pub mod baton_server {
             tonic::Response<super::SyncShardsResponse>,
             tonic::Status,
         >;
-        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, also if the ownership
+        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, even if the ownership
         /// was lost. Idempotent.
         ///
         /// POST /v1/shards/release
@@ -7010,7 +7012,7 @@ pub mod baton_server {
             tonic::Status,
         >;
         /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
-        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token is not that of the current holder.
+        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token does not belong to the current holder.
         ///
         /// POST /v1/once/complete
         async fn complete_once(
