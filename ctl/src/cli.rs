@@ -353,7 +353,13 @@ fn explain(
     .iter()
     .any(|name| path.ends_with(name));
     let is_unknown = error.kind() == ErrorKind::UnknownArgument;
-    let hint = if is_unknown && matches!(name.as_bytes(), [b'-', b'0'..=b'9', ..]) {
+    let offline = match is_unknown {
+        true => offline_hint(&path, name),
+        false => offline_hint(&path, &context(ContextKind::InvalidSubcommand)),
+    };
+    let hint = if let Some(hint) = offline {
+        hint
+    } else if is_unknown && matches!(name.as_bytes(), [b'-', b'0'..=b'9', ..]) {
         "A duration or count must not be negative. Put -- before other arguments that start with a dash. "
     } else if is_unknown && takes_command {
         "Put -- before the command to run and its flags. "
@@ -363,6 +369,22 @@ fn explain(
     Err(Failure::error(format!(
         "{text}\n{hint}Run '{path} --help' for usage."
     )))
+}
+
+/// Returns the replacement for one of etcdutl's commands that work on the files of a stopped member.
+fn offline_hint(path: &str, unknown: &str) -> Option<&'static str> {
+    Some(match (path, unknown) {
+        ("batonctl defrag", "--data-dir") => {
+            "Baton defragments only a running member: start it, and pass --endpoints instead. "
+        }
+        ("batonctl", "hashkv") => {
+            "Use 'endpoint hashkv' on a running member, or 'snapshot status' to verify a backup. "
+        }
+        ("batonctl", "migrate") => {
+            "To import etcd's data directory, start batond with --migrate-from-etcd. Baton's own needs no migration. "
+        }
+        _ => return None,
+    })
 }
 
 /// Returns the subcommand that is one typo away from `unknown`.

@@ -367,3 +367,16 @@ async fn an_etcd_data_directory_is_migrated() {
     stop(&mut theirs.members[0]).await;
     restore_as_advised(&message, &mut ours, &file).await;
 }
+
+#[tokio::test]
+async fn the_error_for_an_offline_command_of_etcdutl_names_its_replacement() {
+    for (line, replacement) in [
+        ("defrag --data-dir d", "--endpoints"),
+        ("--data-dir d defrag", "--endpoints"),
+        ("hashkv db", "endpoint hashkv"),
+        ("migrate --data-dir d", "--migrate-from-etcd"),
+    ] {
+        let output = Tool::batonctl().run("127.0.0.1:1", line, "").await;
+        assert!(output.err.contains(replacement), "{line}: {output}");
+    }
+}
