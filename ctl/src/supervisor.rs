@@ -41,6 +41,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
+use tokio::signal::unix::{self, SignalKind};
 
 use crate::go::rounded;
 use crate::output::{flush_stderr, print_stderr, queue_stderr};
@@ -495,6 +496,9 @@ async fn supervise_command(
             .get(),
         _ => 0,
     };
+    // Install the handlers first, because the command may be suspended as soon as it starts.
+    let signals = Signals::new(true)?;
+    let child_changed = unix::signal(SignalKind::child())?;
     let child = Command::new(this_program())
         .arg0("batonctl")
         .arg(EXEC)
@@ -517,7 +521,7 @@ async fn supervise_command(
     };
     let mut directives = Frames::new(directives);
     let status = watch
-        .until_ended(child, &mut directives, &mut reports)
+        .until_ended(child, signals, child_changed, &mut directives, &mut reports)
         .await?;
     if watch.stopping == Stopping::No {
         watch.stop_leftovers(&mut directives).await;
@@ -563,12 +567,11 @@ impl Monitor {
     async fn until_ended(
         &mut self,
         mut child: Child,
+        mut signals: Signals,
+        mut child_changed: unix::Signal,
         directives: &mut Frames,
         reports: &mut OwnedWriteHalf,
     ) -> std::io::Result<ExitStatus> {
-        use tokio::signal::unix::{SignalKind, signal};
-        let mut signals = Signals::new(true)?;
-        let mut child_changed = signal(SignalKind::child())?;
         let mut is_owned = true;
         loop {
             let next = match self.stopping {
