@@ -361,6 +361,11 @@ fn explain(
         hint
     } else if is_unknown && matches!(name.as_bytes(), [b'-', b'0'..=b'9', ..]) {
         "A duration or count must not be negative. Put -- before other arguments that start with a dash. "
+    } else if is_unknown
+        && arguments.iter().any(|word| word == "--")
+        && let Some((_, name)) = path.split_once(" lock ")
+    {
+        &format!("To run a command under a lock named {name:?}, write `lock -- {name} COMMAND`. ")
     } else if is_unknown && takes_command {
         "Put -- before the command to run and its flags. "
     } else {

@@ -1,4 +1,4 @@
-//! Password prompts on the controlling terminal.
+//! The controlling terminal, and password prompts on it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};
@@ -11,6 +11,15 @@ use crate::error::{Failure, Result};
 /// Exit code after an interrupt: 128 plus SIGINT.
 const INTERRUPTED: u8 = 130;
 
+/// Whether this process has a controlling terminal.
+pub fn exists() -> bool {
+    open().is_ok()
+}
+
+fn open() -> std::io::Result<File> {
+    OpenOptions::new().read(true).write(true).open("/dev/tty")
+}
+
 /// Prompts for a secret on the terminal, with echo disabled.
 pub fn ask(prompt: &str) -> Result<String> {
     let cannot = |error: &dyn std::fmt::Display| {
@@ -18,11 +27,7 @@ pub fn ask(prompt: &str) -> Result<String> {
             "cannot prompt for a password ({error}): pass it with --user=NAME:PASSWORD or --password"
         ))
     };
-    let mut terminal = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open("/dev/tty")
-        .map_err(|error| cannot(&error))?;
+    let mut terminal = open().map_err(|error| cannot(&error))?;
     write!(terminal, "{prompt}")?;
     let shown = tcgetattr(terminal.as_fd()).map_err(|error| cannot(&error))?;
     let mut hidden = shown.clone();

@@ -220,6 +220,28 @@ async fn under_the_name_etcdctl_lock_has_no_subcommands() {
     assert_eq!(listed.out, "no lock is held\n");
 }
 
+#[tokio::test]
+async fn a_command_for_a_lock_named_like_a_subcommand_gets_a_hint() {
+    let output = Tool::batonctl();
+    let output = output.run_without_endpoint("lock list -- echo hi").await;
+    assert!(output.err.contains("lock -- list COMMAND"), "{output}");
+}
+
+#[tokio::test]
+async fn under_the_name_etcdctl_a_command_can_use_the_terminal() {
+    let server = Server::start().await;
+    let link = server.cluster.directory().join("etcdctl");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_batonctl"), &link).expect("a link");
+    let line = format!(
+        "{} lock -q a -- sh -c 'stty -echo </dev/tty && echo prompted'",
+        link.display()
+    );
+    let arguments = ["--quiet", "--return", "--command", &line, "/dev/null"];
+    let mut terminal = Background::start_program("script", &server.address, &arguments);
+    assert_eq!(terminal.line().await.trim(), "prompted");
+    terminal.exits_with(0).await;
+}
+
 /// The kernel sends SIGTTIN to a background process that reads from the terminal, and SIGTTOU to one that configures it.
 #[tokio::test]
 async fn a_command_that_waits_for_the_terminal_can_be_terminated() {

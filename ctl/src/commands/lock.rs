@@ -43,7 +43,8 @@ Without a command, prints the lock's key and holds the lock until SIGINT (Ctrl-C
 when started in the background of a script.
 
 If the lock is named list, show, release or help, put -- before the name: `batonctl lock -- list ./job`.
-When batonctl runs under the name etcdctl, `lock` has no subcommands.
+When batonctl runs under the name etcdctl, `lock` has no subcommands, and a terminal implies
+--foreground.
 
 Signals are forwarded to the command, except those that were ignored at startup: SIGHUP under nohup,
 and SIGINT when a script starts batonctl with &. Use SIGTERM in those cases.
@@ -70,8 +71,8 @@ Exit codes, besides the command's own:
 Examples:
   batonctl lock nightly-report -- ./report.sh
   batonctl lock deploy --timeout=1m --ttl=30 -- make deploy
-  batonctl lock --read config -- ./serve.sh                     # shared with other readers
-  batonctl lock accounts/1 --and=accounts/2 -- ./transfer.sh    # both locks or neither
+  batonctl lock --read locks/config -- ./serve.sh         # shared with other readers
+  batonctl lock locks/a --and=locks/b -- ./transfer.sh    # both locks or neither
   batonctl lock import --try -- sh -c 'batonctl put --fence last-import \"$(date)\"'"
 )]
 pub struct Lock {

@@ -8,10 +8,12 @@ use baton_recipes::{Election, Grant, SessionId};
 use futures_util::StreamExt;
 
 use super::{HAND_OVER, Held, Holding, nesting};
+use crate::arguments::Program;
 use crate::error::{Failure, LOST, Result};
 use crate::output::{Reply, on_one_line};
 use crate::supervise::{self, Exit, Task, describe_loss, report_renewals};
 use crate::supervisor::HoldKind;
+use crate::terminal;
 
 /// Delay before a holder watches for release requests.
 const LISTEN_DELAY: Duration = Duration::from_secs(1);
@@ -42,12 +44,14 @@ impl Holding<'_> {
         environment.push(nesting::variable(held.grant()));
         let mut request = None;
         let requested = self.requested(held.grant().clone());
+        // etcdctl has no --foreground, and its commands can prompt.
+        let may_prompt = Program::current() == Program::Etcdctl && terminal::exists();
         let task = Task {
             command,
             environment,
             grace: self.grace,
             time_limit: None,
-            foreground: self.options.foreground,
+            foreground: self.options.foreground || may_prompt,
             leave: self.options.leave,
             stdin: None,
             stdout: None,
