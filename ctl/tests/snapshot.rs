@@ -413,6 +413,24 @@ async fn a_restore_survives_a_crash_during_the_first_start() {
 }
 
 #[tokio::test]
+async fn restoring_the_database_that_an_import_left_behind_warns_that_it_is_stale() {
+    let (cluster, tool) = (single().await, Tool::batonctl());
+    let snap = cluster.members[0].data_directory().join("member/snap");
+    std::fs::create_dir_all(&snap).expect("a directory");
+    let backup = save(&tool, &cluster).await;
+    std::fs::copy(&backup, snap.join("db")).expect("a copy");
+    for (name, file, is_stale) in [("a", backup, false), ("b", snap.join("db"), true)] {
+        let target = cluster.directory().join(name);
+        let (file, target) = (file.display(), target.display());
+        let line = format!("snapshot restore {file} --data-dir {target}");
+        let output = tool.run_without_endpoint(&line).await;
+        assert_eq!(output.code, Some(0), "{output}");
+        let warns = output.err.contains("lacks all later writes");
+        assert_eq!(warns, is_stale, "{output}");
+    }
+}
+
+#[tokio::test]
 async fn a_rejected_restore_leaves_no_data_directory() {
     let directory = tempfile::tempdir().expect("a directory");
     let sample =

@@ -449,6 +449,12 @@ impl Restore {
             baton_snapshot::NotRestored::Snapshot(error) => snapshot_failure(path, &error),
             error => Failure::error(error.to_string()),
         })?;
+        if is_left_from_import(Path::new(path)) {
+            print_stderr(format_args!(
+                "Warning: this file is etcd's database from before Baton imported it, and lacks all later writes. To recover \
+                 those, start batond on that data directory with --force-new-cluster, or restore a backup."
+            ));
+        }
         for warning in safeguards.restore_warnings() {
             print_stderr(format_args!("Warning: {warning}"));
         }
@@ -459,6 +465,13 @@ impl Restore {
             data_dir.display()
         ))
     }
+}
+
+/// Whether `file` is etcd's database in a data directory that Baton has claimed.
+fn is_left_from_import(file: &Path) -> bool {
+    file.canonicalize().is_ok_and(|file| {
+        file.ends_with("member/snap/db") && file.with_file_name("../meta.json").exists()
+    })
 }
 
 /// Rejects cluster flags that the server would reject on its first start.
