@@ -138,8 +138,10 @@ pub fn certificate_hint(error: &str) -> Option<&'static str> {
         ("certificate is for another host", HOST_HINT),
         ("certificate expired", DATES_HINT),
         ("certificate not valid yet", DATES_HINT),
-        ("certificate is not trusted", CA_HINT),
+        ("signed by unknown authority", CA_HINT),
         ("no trusted certificates", CA_HINT),
+        ("certificate is not trusted", REISSUE_HINT),
+        ("requires a trusted client certificate", REJECTED_HINT),
         ("client certificate", CERTIFICATE_HINT),
     ];
     let (_, hint) = hints.into_iter().find(|(cause, _)| error.contains(cause))?;
@@ -161,7 +163,12 @@ const CA_HINT: &str =
 
 const HOST_HINT: &str = "Use a host name or address from the certificate in --endpoints, or reissue the certificate with this one.";
 
-const DATES_HINT: &str = "Check this machine's clock, or renew the server's certificate.";
+const DATES_HINT: &str = "Check this machine's clock, or renew the server's certificate or its CA.";
+
+const REISSUE_HINT: &str = "Reissue the certificate that the error describes, and check that --cacert=FILE has the current CA.";
+
+const REJECTED_HINT: &str = "Pass --cert=FILE and --key=FILE with a client certificate that is current, not revoked, and signed by \
+    a CA in the server's --trusted-ca-file. The server's log has the reason for the rejection.";
 
 const CERTIFICATE_HINT: &str =
     "Pass your client certificate and its private key with --cert=FILE and --key=FILE.";

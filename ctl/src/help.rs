@@ -67,6 +67,10 @@ pub fn with_grouped_commands(root: Command) -> Command {
         }
         list.push('\n');
     }
+    // The man page lists the commands in this order, without the headings.
+    let root = grouped_names().enumerate().fold(root, |root, (at, name)| {
+        root.mut_subcommand(name, |command| command.display_order(at))
+    });
     root.help_template(format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}Options:\n{{options}}{{after-help}}"
     ))
