@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn the_shell_probe_finds_the_ignored_signals() {
-        let signals = [Signal::HUP, Signal::TERM, Signal::USR1, Signal::WINCH];
+        let signals = [Signal::HUP, Signal::TERM, Signal::USR1, Signal::USR2];
         // The `/bin/sh` of macOS is bash.
         for shell in ["sh", "bash"] {
             let mut under_nohup = Command::new("sh");
