@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tower::service_fn;
 use tower::util::BoxCloneSyncService;
 
-use super::boot;
+use super::boot::{self, BootError};
 use super::dev::{self, DevProcess};
 use crate::api::gateway::Gateway;
 use crate::api::grpc::Services;
@@ -101,7 +101,7 @@ fn fail(logging: &Logging, error: &dyn Error) -> ExitCode {
 
 /// Reports an invalid configuration. The exit code is 1, as in etcd, except in a service of `Type=notify`: its
 /// `RestartPreventExitStatus` must tell this error from those that a restart can fix.
-fn refuse_config(logging: &Logging, refusal: &ConfigError) -> ExitCode {
+fn refuse_config(logging: &Logging, refusal: &dyn Error) -> ExitCode {
     let code = fail(logging, refusal);
     std::env::var_os("NOTIFY_SOCKET").map_or(code, |_| ExitCode::from(EXIT_USAGE))
 }
@@ -181,7 +181,10 @@ fn serve(config: Config, built: &str) -> ExitCode {
             logging.flush();
             fail(&logging, &restart())
         }
-        Err(error) => fail(&logging, &*error),
+        Err(error) => match error.downcast_ref::<BootError>() {
+            Some(refusal) if refusal.is_misconfiguration() => refuse_config(&logging, refusal),
+            _ => fail(&logging, &*error),
+        },
     }
 }
 

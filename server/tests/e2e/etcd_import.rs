@@ -318,6 +318,27 @@ async fn a_member_that_lost_its_identity_does_not_import_over_its_own_data() {
 }
 
 #[tokio::test]
+async fn a_migrated_member_that_is_reset_to_etcds_files_does_not_import_again() {
+    let Some(mut servers) = Servers::start(3, &[]).await else {
+        return;
+    };
+    servers.swap().await;
+    let original = servers.etcd_files();
+    servers.serve(&[MIGRATE]).await;
+    let member = &mut servers.cluster.members[0];
+    member.terminate().await.expect("a clean stop");
+    fs::remove_dir_all(member.data_directory()).expect("a data directory");
+    for (path, bytes) in original {
+        if path.starts_with(member.data_directory()) {
+            fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+            fs::write(path, bytes).expect("written");
+        }
+    }
+    let refusal = startup_error(member.command_with(&owned(&[MIGRATE]))).await;
+    assert!(refusal.contains("must not import again"), "{refusal}");
+}
+
+#[tokio::test]
 async fn a_running_etcd_and_a_directory_without_etcd_are_refused() {
     let Some(servers) = Servers::start(1, &[]).await else {
         return;

@@ -60,8 +60,19 @@ fn an_invalid_config_file_exits_with_1_as_in_etcd_but_is_not_restarted_by_system
     assert!(unit.contains("\nType=notify\n") && unit.contains("\nRestartPreventExitStatus=2\n"));
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("batond.yaml");
-    for text in ["name: [", "election-timeout: 1"] {
-        std::fs::write(&file, text).expect("written");
+    let member = format!(
+        "data-dir: {}\nlisten-peer-urls: {any}\nlisten-client-urls: {any}\nadvertise-client-urls: {any}\n",
+        directory.path().join("data").display(),
+        any = "http://127.0.0.1:0"
+    );
+    for text in [
+        "name: [",
+        "election-timeout: 1",
+        "initial-cluster: nonsense",
+        "initial-cluster: other=http://localhost:2380",
+        "migrate-from-etcd: true",
+    ] {
+        std::fs::write(&file, format!("{member}{text}")).expect("written");
         let mut command = std::process::Command::new(baton().path());
         command.arg("--config-file").arg(&file);
         let in_a_script = command.env_remove("NOTIFY_SOCKET").output();

@@ -15,7 +15,8 @@ pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {
     let found = match &first_start.discovery {
         None => {
             let bootstrap = config.bootstrap()?;
-            config.check_advertised().await?;
+            let checked = config.check_advertised().await;
+            checked.map_err(BootError::Advertised)?;
             return Ok(bootstrap);
         }
         Some(Discovery::Dns(domain)) => by_dns(config, domain).await,

@@ -238,7 +238,7 @@ async fn find<'a>(
     None
 }
 
-pub(super) fn data_lost(config: &Config, member: u64) -> BootError {
+fn data_lost(config: &Config, member: u64) -> BootError {
     BootError::DataLost {
         path: config.data_dir.display().to_string(),
         member,

@@ -47,6 +47,9 @@ pub enum BootError {
     /// The configuration is inconsistent.
     #[error(transparent)]
     Config(#[from] config::ConfigError),
+    /// The advertised peer URLs do not match `--initial-cluster`, which a DNS change may fix.
+    #[error(transparent)]
+    Advertised(config::ConfigError),
     /// The members of the cluster were not found.
     #[error("cluster discovery failed: {0}")]
     NotFound(String),
@@ -117,6 +120,16 @@ pub enum BootError {
     /// The WAL and the state store are inconsistent, or the state could not be rebuilt.
     #[error("cannot start: {0}")]
     Start(#[source] io::Error),
+}
+
+impl BootError {
+    /// Whether only a change to the configuration can fix this error.
+    pub fn is_misconfiguration(&self) -> bool {
+        matches!(
+            self,
+            Self::Config(_) | Self::Import(ImportError::NothingToMigrate(_))
+        )
+    }
 }
 
 /// A running member and the lock on its data directory.

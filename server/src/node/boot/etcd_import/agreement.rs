@@ -19,7 +19,6 @@ use futures_util::future::join_all;
 
 use super::ImportError;
 use crate::config::Config;
-use crate::node::boot::first_start::data_lost;
 use crate::node::boot::peer_query::{members_at, respond_with_members};
 use crate::node::boot::{BootError, peer_server};
 use crate::peer::{Accept, GrpcNet};
@@ -47,10 +46,10 @@ pub(super) async fn reach(
     own: &Imported<'_>,
 ) -> Result<Vec<Bytes>, BootError> {
     if own.membership.nodes.len() == 1 {
-        return confirm(config, net, own).await;
+        return confirm(net, own).await;
     }
     let server = peer_server::start_temporary(config, tls, accept(own))?;
-    let confirmed = confirm(config, net, own).await;
+    let confirmed = confirm(net, own).await;
     if confirmed.is_err() {
         tokio::time::sleep(REFUSAL_DELAY).await;
     }
@@ -82,11 +81,7 @@ fn accept(own: &Imported<'_>) -> Accept {
     })
 }
 
-async fn confirm(
-    config: &Config,
-    net: &GrpcNet,
-    own: &Imported<'_>,
-) -> Result<Vec<Bytes>, BootError> {
+async fn confirm(net: &GrpcNet, own: &Imported<'_>) -> Result<Vec<Bytes>, BootError> {
     let me = own.identity.member_id;
     let nodes = &own.membership.nodes;
     let donor = nodes.keys().next().copied().unwrap_or(me);
@@ -106,7 +101,7 @@ async fn confirm(
             // The donor starts only after this member has, so this member must have lost its data since.
             let donated = confirmed.remove(&donor).flatten();
             return Ok(donated
-                .ok_or_else(|| data_lost(config, me))?
+                .ok_or(ImportError::AlreadyMigrated(me))?
                 .password_hashes);
         }
         let urls = awaited.iter().map(|id| nodes[id].peer_urls.join(","));
@@ -135,7 +130,7 @@ async fn confirm(
             }
             let mut members = response.members.iter();
             if members.any(|member| member.id == me && !member.name.is_empty()) {
-                return Err(data_lost(config, me));
+                return Err(ImportError::AlreadyMigrated(me).into());
             }
             confirmed.insert(*id, response.migration);
         }

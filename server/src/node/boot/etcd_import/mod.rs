@@ -67,6 +67,13 @@ pub enum ImportError {
          member with `batonctl member add`, and start it with an empty data directory"
     )]
     Removed(u64),
+    /// The member has served in the migrated cluster, and Baton's files have been lost since.
+    #[error(
+        "member {0:x} has already served in the migrated cluster, but its data directory now holds only etcd's older data. It may \
+         have lost votes and acknowledged writes, so it must not import again. Run `batonctl member replace NAME` against another \
+         member, and restart this one with an empty data directory"
+    )]
+    AlreadyMigrated(u64),
     /// Keys of the v2 API would be lost.
     #[error(
         "etcd has keys that were written through its v2 API, which cannot be imported. Export them from etcd, migrate without \
