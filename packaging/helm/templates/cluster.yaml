@@ -38,7 +38,7 @@ spec:
     - { name: peer, port: 2380 }
     - { name: metrics, port: 2381 }
 ---
-# Evict at most one member at a time, to preserve quorum.
+# Evict at most one member at a time, to preserve quorum. A single member stays evictable, so that it cannot block a node drain.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -782,7 +782,7 @@ pub struct HoldRequest {
     #[prost(int64, tag = "6")]
     pub session: i64,
     /// Fencing token of the hold or wait to resume, or 0 for a new request. Take it and `session` from the last response of the
-    /// interrupted call.
+    /// interrupted call. Ignored without `session`.
     #[prost(int64, tag = "14")]
     pub fencing_token: i64,
     /// Maximum number of attempts per job of a `queue`. A job that has already had this many is dead-lettered instead of delivered.

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// The system's allocator keeps what answers to large reads have used: small values stored since lie between the gaps.
+/// With the system allocator, large read responses fragment the heap, and their memory is never returned.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -51,8 +51,15 @@ impl Compaction {
 }
 
 fn auto_compaction(mode: &str, retention: &str) -> Result<AutoCompaction, String> {
-    let invalid =
-        || format!("invalid value {retention:?} for --auto-compaction-retention in mode {mode}");
+    let expected = match mode {
+        "revision" => "a number of revisions",
+        _ => "a number of hours, or a duration such as 30m",
+    };
+    let invalid = || {
+        format!(
+            "invalid value {retention:?} for --auto-compaction-retention in mode {mode}: expected {expected}"
+        )
+    };
     match mode {
         "revision" => match value::parse_int(retention) {
             Some(0) => Ok(AutoCompaction::Off),

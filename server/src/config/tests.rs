@@ -202,7 +202,7 @@ fn invalid_bootstrap_flags_are_rejected_only_at_bootstrap() {
         ),
         (
             "--discovery=http://127.0.0.1:1/token",
-            "--discovery=http://127.0.0.1:1/token is not supported: it is etcd's old protocol: use --discovery-endpoints and \
+            "--discovery=http://127.0.0.1:1/token is not supported: etcd has removed v2 discovery: use --discovery-endpoints and \
              --discovery-token, or --discovery-srv",
         ),
     ] {

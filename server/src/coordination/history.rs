@@ -21,7 +21,7 @@ pub(crate) async fn keep(
 ) -> Result<(), RpcError> {
     let count = request.count;
     if count > COUNT_MAX {
-        return Err(RpcError::HistoryTooLong);
+        return Err(RpcError::too_large("count", count, COUNT_MAX));
     }
     let history = KeepHistory { count };
     coordinator.core().propose(caller, history).await?;

@@ -42,19 +42,16 @@ pub enum RpcError {
     RetryReadsHistory,
     /// A field's value breaks a rule. The text names the field, the value and the rule.
     InvalidField(Arc<str>),
-    HistoryTooLong,
     MissingHoldTarget,
     NoElection,
     InvalidName,
     ReservedName(Arc<str>),
-    InvalidPriority,
     InvalidPrefix,
     InvalidLimit,
     NoAddress,
     InapplicableOption,
     FollowLimitExceeded,
     TooLargeToWatch,
-    InvalidGroup,
     InvalidQuota(Arc<str>),
     InvalidSchedule(Arc<str>),
     DelayInGroup,
@@ -205,6 +202,11 @@ impl RpcError {
         Self::invalid_name(field, name, error, "end with")
     }
 
+    /// Returns the error for a `value` of `field` that exceeds `max`.
+    pub(crate) fn too_large(field: &str, value: u32, max: impl Into<u32>) -> Self {
+        Self::InvalidField(format!("`{field}` {value} must be at most {}", max.into()).into())
+    }
+
     fn invalid_name(field: &str, name: &str, error: NameError, verb: &str) -> Self {
         let why = match error {
             NameError::Empty => format!("{field} must not be empty"),
@@ -261,10 +263,6 @@ impl RpcError {
                 InvalidArgument,
                 "baton: a transaction with a baton-request-id cannot read past revisions: read them in a separate request",
             ),
-            Self::HistoryTooLong => (
-                InvalidArgument,
-                "baton: `count` is too large: the hold history retains at most 100000 holds",
-            ),
             Self::MissingHoldTarget => (
                 InvalidArgument,
                 "baton: the request names no resource: set one of `lock`, `semaphore`, `election`, `queue`, `service`, `group` \
@@ -281,10 +279,6 @@ impl RpcError {
             Self::ReservedName(_) => (
                 InvalidArgument,
                 "baton: names under baton.recipes/ are reserved",
-            ),
-            Self::InvalidPriority => (
-                InvalidArgument,
-                "baton: `priority` must be between 0 and 65535",
             ),
             Self::InvalidPrefix => (
                 InvalidArgument,
@@ -312,10 +306,6 @@ impl RpcError {
             Self::FollowLimitExceeded => (
                 InvalidArgument,
                 "baton: the prefix has more than 1000 keys or 1 MiB of data, which is too much to follow: use a watch",
-            ),
-            Self::InvalidGroup => (
-                InvalidArgument,
-                "baton: the `group` of a job must not be empty or contain \"/\"",
             ),
             Self::DelayInGroup => (
                 InvalidArgument,

@@ -29,19 +29,16 @@ impl RpcError {
             | Self::MalformedRequestId
             | Self::RetryReadsHistory
             | Self::InvalidField(_)
-            | Self::HistoryTooLong
             | Self::MissingHoldTarget
             | Self::NoElection
             | Self::InvalidName
             | Self::ReservedName(_)
-            | Self::InvalidPriority
             | Self::InvalidPrefix
             | Self::InvalidLimit
             | Self::NoAddress
             | Self::InapplicableOption
             | Self::FollowLimitExceeded
             | Self::TooLargeToWatch
-            | Self::InvalidGroup
             | Self::InvalidQuota(_)
             | Self::InvalidSchedule(_)
             | Self::DelayInGroup

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::policy::{DEFAULT_PRIORITY, ERROR_MAX};
-use crate::name::check_segment;
+use crate::name::{NameError, check_segment};
 
 /// A job to push.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,12 +24,12 @@ pub struct NewJob {
 }
 
 /// The rule that a new job breaks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InvalidJob {
     /// The priority exceeds `u16::MAX`.
-    Priority,
+    Priority(u32),
     /// The group name is empty or contains `/`.
-    Group,
+    Group(String, NameError),
     /// The job has both a group and a delay.
     DelayInGroup,
 }
@@ -45,14 +45,14 @@ macro_rules! from_message {
         pub fn $function(message: pb::$message, now: u64) -> Result<Self, InvalidJob> {
             // No `..`, so that a field added to the message must be handled here.
             let pb::$message { content, priority, delay_ms, group, key, $($other: _,)* } = message;
-            let priority = priority.map_or(Ok(DEFAULT_PRIORITY), u16::try_from);
+            let priority = priority.unwrap_or(DEFAULT_PRIORITY.into());
             let job = Self {
                 payload: match content {
                     Some(pb::$module::Content::Text(text)) => text.into(),
                     Some(pb::$module::Content::Data(data)) => data,
                     None => Bytes::new(),
                 },
-                priority: priority.map_err(|_| InvalidJob::Priority)?,
+                priority: u16::try_from(priority).map_err(|_| InvalidJob::Priority(priority))?,
                 due: (delay_ms > 0).then(|| now.saturating_add(delay_ms)),
                 metadata: JobMetadata {
                     group: Some(group).filter(|group| !group.is_empty()),
@@ -90,11 +90,11 @@ impl NewJob {
     /// # Errors
     /// The job is invalid.
     pub fn validate(&self) -> Result<(), InvalidJob> {
-        match &self.metadata.group {
-            Some(group) if check_segment(group).is_err() => Err(InvalidJob::Group),
-            Some(_) if self.due.is_some() => Err(InvalidJob::DelayInGroup),
-            _ => Ok(()),
-        }
+        let Some(group) = &self.metadata.group else {
+            return Ok(());
+        };
+        check_segment(group).map_err(|error| InvalidJob::Group(group.clone(), error))?;
+        self.due.map_or(Ok(()), |_| Err(InvalidJob::DelayInGroup))
     }
 }
 

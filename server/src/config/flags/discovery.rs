@@ -4,7 +4,7 @@ use super::Effect::{Honored, Ignored, RefusedWithoutData};
 use super::{Flag, flag};
 use crate::config::value::Kind::{Bool, Duration, OneOf, Text};
 
-const NO_V2: &str = "it is etcd's old protocol: use --discovery-endpoints and --discovery-token, or --discovery-srv";
+const NO_V2: &str = "etcd has removed v2 discovery: use --discovery-endpoints and --discovery-token, or --discovery-srv";
 
 pub(in crate::config) const DISCOVERY: &[Flag] = &[
     flag(

@@ -85,8 +85,8 @@ impl Target {
                 name: check_name(name)?,
                 priority: match priority {
                     Some(priority) => {
-                        let priority = u16::try_from(priority);
-                        Some(priority.map_err(|_| RpcError::InvalidPriority)?)
+                        let too_large = |_| RpcError::too_large("priority", priority, u16::MAX);
+                        Some(u16::try_from(priority).map_err(too_large)?)
                     }
                     None => None,
                 },

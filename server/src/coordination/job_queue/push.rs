@@ -227,8 +227,8 @@ fn partly_pushed(cause: RpcError, pushed: usize, len: usize, total: usize) -> Rp
 
 fn invalid(error: InvalidJob) -> RpcError {
     match error {
-        InvalidJob::Priority => RpcError::InvalidPriority,
-        InvalidJob::Group => RpcError::InvalidGroup,
+        InvalidJob::Priority(priority) => RpcError::too_large("priority", priority, u16::MAX),
+        InvalidJob::Group(group, error) => RpcError::invalid_segment("group name", &group, error),
         InvalidJob::DelayInGroup => RpcError::DelayInGroup,
     }
 }
