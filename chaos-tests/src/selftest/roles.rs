@@ -100,7 +100,9 @@ fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> Option<()> {
             is_put(op) && op.called > refused.returned && matches!(op.outcome, Outcome::Ok(_))
         });
         let next = later.next()?;
-        is_settled(history, refused.called, next.returned).then_some(next)
+        // A put that keeps the previous value cannot be traced to its caller.
+        let has_value = matches!(&next.request, Request::Put(put) if !put.value.is_empty());
+        (has_value && is_settled(history, refused.called, next.returned)).then_some(next)
     };
     let at = draw(history, rng, |operation| {
         is_refused(operation) && is_put(operation) && next_put(operation).is_some()
@@ -110,7 +112,7 @@ fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         return None;
     };
     let refused = &mut history.operations[at];
-    refused.outcome = Outcome::Unknown(Error::new(Code::Unavailable as i32, "no answer"));
+    refused.outcome = Outcome::Unknown(Error::new(Code::Unavailable as i32, "no response"));
     if let Request::Put(put) = &mut refused.request {
         put.value = done.value;
     }
