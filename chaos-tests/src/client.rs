@@ -24,7 +24,7 @@ use crate::history::{
 };
 
 /// Error message of a call that timed out.
-pub const NO_ANSWER: &str = "no answer in time";
+pub const NO_RESPONSE: &str = "no response in time";
 
 /// Start of the error message of a write that would exceed a quota.
 pub const QUOTA_EXCEEDED: &str = "baton: quota exceeded";
@@ -155,7 +155,7 @@ impl Client {
             Ok(Err(status)) => Outcome::Unknown((&status).into()),
             Err(_) => Outcome::Unknown(Error {
                 code: Code::DeadlineExceeded as i32,
-                message: NO_ANSWER.into(),
+                message: NO_RESPONSE.into(),
             }),
         };
         pending.finish(outcome.clone());
@@ -327,5 +327,5 @@ async fn keep_alive(
     answers
         .message()
         .await?
-        .ok_or_else(|| Status::unavailable("the stream ended without an answer"))
+        .ok_or_else(|| Status::unavailable("the stream ended without a response"))
 }

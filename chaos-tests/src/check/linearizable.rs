@@ -418,7 +418,7 @@ mod tests {
                 model.push(changes);
             }
             let outcome = match answer {
-                _ if is_lost => Outcome::Unknown(Error::new(4, "no answer in time")),
+                _ if is_lost => Outcome::Unknown(Error::new(4, "no response in time")),
                 Some(Ok(answer)) => Outcome::Ok(answer),
                 _ => Outcome::Failed(Error::new(3, "refused")),
             };

@@ -259,7 +259,7 @@ mod tests {
             let calls = (1..40).map(move |second| {
                 let mut put = put_acknowledged(2, (second + 1) * SECOND);
                 (put.member, put.called) = (member, second * SECOND);
-                put.outcome = Outcome::Unknown(Error::new(4, "no answer in time"));
+                put.outcome = Outcome::Unknown(Error::new(4, "no response in time"));
                 Record::Operation(put)
             });
             // The fault affects member 1.

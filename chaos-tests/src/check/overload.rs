@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::effects::needs_quorum;
 use super::fault_spans::{self, FaultSpan};
 use super::liveness::RECOVERY_TIMEOUT;
-use crate::client::NO_ANSWER;
+use crate::client::NO_RESPONSE;
 use crate::history::{History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::overload::{LARGEST_VALUE, WORKLOAD};
@@ -118,7 +118,7 @@ impl<'a> QuietPeriods<'a> {
 
 /// Returns whether the call timed out. An indeterminate error still counts as a response.
 fn gave_up(op: &Operation) -> bool {
-    matches!(&op.outcome, Outcome::Unknown(error) if error.message == NO_ANSWER)
+    matches!(&op.outcome, Outcome::Unknown(error) if error.message == NO_RESPONSE)
 }
 
 fn others_are_answered(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
@@ -227,7 +227,7 @@ mod tests {
         let mut records = vec![put(WORKLOAD, 1, 0..60 * SECOND, taken())];
         for id in 0..200 {
             let outcome = match id < unanswered {
-                true => Outcome::Unknown(Error::new(4, NO_ANSWER)),
+                true => Outcome::Unknown(Error::new(4, NO_RESPONSE)),
                 false => taken(),
             };
             let called = (20 + id / 10) * SECOND;

@@ -407,7 +407,7 @@ mod tests {
 
     #[test]
     fn a_job_that_nobody_knew_of_and_that_came_after_the_last_look_may_be_left() {
-        let unknown = || Outcome::Unknown(Error::new(4, "no answer in time"));
+        let unknown = || Outcome::Unknown(Error::new(4, "no response in time"));
         assert_eq!(left(unknown(), 1), [""; 0]);
         assert_eq!(left(unknown(), 2).len(), 1);
         assert_eq!(left(answered(2), 1).len(), 1);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::fault_spans::stalled;
 use super::lease::account::{Account, accounts};
 use super::timing::Timing;
-use crate::client::NO_ANSWER;
+use crate::client::NO_RESPONSE;
 use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, nanos};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::members::MEMBERS;
@@ -88,7 +88,7 @@ fn first_refused<'a>(
                 (acknowledged, deadline) = (op.called, op.called + ttl);
             }
             Outcome::Ok(_) => return is_timely.then_some((acknowledged, op)),
-            Outcome::Unknown(error) if is_timely && error.message == NO_ANSWER => {
+            Outcome::Unknown(error) if is_timely && error.message == NO_RESPONSE => {
                 deadline = op.called + ttl;
             }
             Outcome::Unknown(_) | Outcome::Failed(_) => {}
@@ -142,7 +142,7 @@ mod tests {
     }
 
     fn unanswered(ms: u64) -> Record {
-        renewal(ms, Outcome::Unknown(Error::new(4, NO_ANSWER)))
+        renewal(ms, Outcome::Unknown(Error::new(4, NO_RESPONSE)))
     }
 
     /// Counts violations for a lease of 3 s that is granted at 20 s and reported gone at 24 s.
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn a_stall_a_revocation_or_a_rejected_login_excuses_an_expiry() {
         let (at, nanos) = (22_500 * MS, 300 * MS);
-        let lost = Outcome::Unknown(Error::new(4, NO_ANSWER));
+        let lost = Outcome::Unknown(Error::new(4, NO_RESPONSE));
         for excuse in [
             Record::Stalled { at, nanos },
             call(22_500, pb::LeaseRevokeRequest { id: ID }, lost),

@@ -421,7 +421,7 @@ impl Node {
         let asked = client.status(pb::StatusRequest::default());
         match tokio::time::timeout(RESPONSE_TIMEOUT, asked).await {
             Ok(answer) => Ok(answer?.into_inner()),
-            Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+            Err(_) => Err(Status::deadline_exceeded("no response in time")),
         }
     }
 

@@ -144,7 +144,7 @@ fn table(operations: &[&Operation], anchored: &mut BTreeSet<u64>) -> Markup {
             table {
                 thead {
                     tr {
-                        th { "operation" } th { "called" } th { "took" } th { "client" } th { "request" } th { "answer" }
+                        th { "operation" } th { "called" } th { "took" } th { "client" } th { "request" } th { "response" }
                         th.n { "revision" }
                     }
                 }

@@ -87,7 +87,7 @@ pub fn verdict(plan: &Plan, history: &History) -> Verdict {
         .expect("the example writes");
     real_time.violated(
         Violation::new(format!(
-            "operation {} read revision {} after operation {} had been answered with a later one",
+            "operation {} read revision {} after operation {} had returned a later one",
             read.id,
             revision(read),
             write.id
@@ -300,7 +300,7 @@ fn latency_and_failure(rng: &mut SmallRng, member: Member, at: Nanos) -> (Nanos,
         return (MS, Some(refused));
     }
     if cut || no_leader || (member == 3 && (16_000..18_500).contains(&ms)) {
-        let lost = Outcome::Unknown(error(Code::DeadlineExceeded, "no answer in time"));
+        let lost = Outcome::Unknown(error(Code::DeadlineExceeded, "no response in time"));
         return (SECOND, Some(lost));
     }
     let slow = (6000..9100).contains(&ms);

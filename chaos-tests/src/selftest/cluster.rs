@@ -227,7 +227,7 @@ fn hangs(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         id: last + number,
         called: began + number * SECOND,
         returned: began + (number + 1) * SECOND,
-        outcome: Outcome::Unknown(Error::new(4, "no answer in time")),
+        outcome: Outcome::Unknown(Error::new(4, "no response in time")),
         ..put.clone()
     }));
     Some(())

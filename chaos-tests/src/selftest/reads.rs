@@ -87,7 +87,7 @@ fn no_write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     for operation in &mut history.operations {
         let put = matches!(operation.request, Request::Put(_));
         if operation.workload == FINAL && operation.member == member && put {
-            operation.outcome = Outcome::Unknown(Error::new(4, "no answer in time"));
+            operation.outcome = Outcome::Unknown(Error::new(4, "no response in time"));
         }
     }
     Some(())

@@ -122,7 +122,7 @@ impl Stream {
         let opening = service.watch(UnboundedReceiverStream::new(receiver));
         let opened = tokio::time::timeout(context.call_timeout, opening)
             .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded("no response in time")));
         match opened {
             Ok(responses) => Ok(Self {
                 watchers,

@@ -342,7 +342,7 @@ mod tests {
             operation.request = request;
             operation.outcome = match answer {
                 Some(answer) => Outcome::Ok(answer),
-                None => Outcome::Unknown(Error::new(4, "no answer in time")),
+                None => Outcome::Unknown(Error::new(4, "no response in time")),
             };
             Record::Operation(operation)
         });

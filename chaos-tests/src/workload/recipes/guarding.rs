@@ -128,7 +128,7 @@ async fn write(
     let mut request = Request::new(kv_ops::batch(ops));
     let metadata = request.metadata_mut();
     metadata.insert("baton-fencing-token", token.into());
-    let silence = |_| Status::unavailable("no answer in time");
+    let silence = |_| Status::unavailable("no response in time");
     let written = timeout(call_timeout, KvClient::new(line).txn(request)).await;
     written.map_err(silence)?.map(drop)
 }

@@ -14,7 +14,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{Actor, Incarnation, RETRY_DELAY};
-use crate::client::{Connection, NO_ANSWER, is_definite_failure};
+use crate::client::{Connection, NO_RESPONSE, is_definite_failure};
 use crate::history::{Nanos, RecipeEvent};
 
 /// A `baton.v1` client for one member.
@@ -76,7 +76,7 @@ impl Answers {
         call_timeout: Duration,
     ) -> Result<Self, Status> {
         let sent = Instant::now();
-        let silence = |_| Status::unavailable(NO_ANSWER);
+        let silence = |_| Status::unavailable(NO_RESPONSE);
         let stream = timeout(call_timeout, baton.hold(request)).await;
         Ok(Self {
             stream: stream.map_err(silence)??.into_inner(),
@@ -88,7 +88,7 @@ impl Answers {
     /// Returns the next response. The hold is lost if none arrives before the deadline.
     async fn next(&mut self) -> Result<HoldResponse, Status> {
         let answer = timeout_at(self.safe, self.stream.message()).await;
-        let answer = answer.map_err(|_| Status::unavailable(NO_ANSWER))??;
+        let answer = answer.map_err(|_| Status::unavailable(NO_RESPONSE))??;
         let answer = answer.ok_or_else(|| Status::unavailable("the call ended"))?;
         if let Some(Event::Lost(lost)) = answer.event {
             return Err(Status::aborted(lost.reason));
