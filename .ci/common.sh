@@ -22,6 +22,12 @@ keep() {
 # CI builds each crate once and never attaches a debugger.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none
 
+# Runs a command and reports its wall and CPU time, to show where the time of a run goes.
+timed() {
+    local TIMEFORMAT="== %0R s from $SECONDS s, CPU %0U + %0S s: $*"
+    time "$@"
+}
+
 # skip WHAT WHY: reports a check that cannot run on this machine. Under CI=true, the script fails instead.
 skip() {
     if [ "${CI-}" = true ]; then
