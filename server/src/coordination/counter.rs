@@ -8,15 +8,6 @@ use super::dedup::with_note;
 use super::{Coordinator, check_segment, read};
 use crate::rpc::error::RpcError;
 
-impl From<CounterError> for RpcError {
-    fn from(error: CounterError) -> Self {
-        match error {
-            CounterError::NotAnInteger(_) => Self::NotAnInteger,
-            CounterError::Overflow => Self::CounterOverflow,
-        }
-    }
-}
-
 /// Returns the value before and after the addition. Adding 0 is a linearizable read.
 pub(crate) async fn count(
     coordinator: &Coordinator,
@@ -25,9 +16,14 @@ pub(crate) async fn count(
 ) -> Result<pb::CountResponse, RpcError> {
     check_segment("counter name", &request.counter)?;
     let key = counter::key(&request.counter);
+    let rejected = |error: CounterError| match error {
+        CounterError::NotAnInteger(value) => RpcError::not_an_integer(&value),
+        CounterError::Overflow => RpcError::CounterOverflow(request.add),
+    };
     if request.add == 0 {
         coordinator.core().read_barrier().await?;
-        let value = counter::value(read(coordinator, caller, &key).await?.as_ref())?;
+        let stored = read(coordinator, caller, &key).await?;
+        let value = counter::value(stored.as_ref()).map_err(rejected)?;
         return Ok(pb::CountResponse {
             value,
             before: value,
@@ -37,7 +33,7 @@ pub(crate) async fn count(
     let _turn = coordinator.wait_queues.turn(&key).await;
     loop {
         let stored = read(coordinator, caller, &key).await?;
-        let (value, txn) = counter::add(&key, stored.as_ref(), request.add)?;
+        let (value, txn) = counter::add(&key, stored.as_ref(), request.add).map_err(rejected)?;
         let response = pb::CountResponse {
             value,
             before: value - request.add,

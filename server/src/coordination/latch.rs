@@ -160,11 +160,14 @@ fn agreed(stored: Option<&Bytes>, requested: u32) -> Result<u32, RpcError> {
     let Some(stored) = stored else {
         return (requested != 0)
             .then_some(requested)
-            .ok_or(RpcError::LatchCountMismatch);
+            .ok_or(RpcError::LatchCountMissing);
     };
-    let count = parse_decimal(stored).ok_or(RpcError::NotAnInteger)?;
+    let count = parse_decimal(stored).ok_or_else(|| RpcError::not_an_integer(stored))?;
     match requested == 0 || requested == count {
         true => Ok(count),
-        false => Err(RpcError::LatchCountMismatch),
+        false => Err(RpcError::LatchCountMismatch {
+            stored: count,
+            requested,
+        }),
     }
 }

@@ -99,9 +99,15 @@ pub enum RpcError {
     TooManyQuotas,
     AlreadyInWaitQueue,
     Deadlock(Arc<str>),
-    NotAnInteger,
-    CounterOverflow,
-    LatchCountMismatch,
+    /// The start of the stored value.
+    NotAnInteger(Arc<str>),
+    /// The amount to add.
+    CounterOverflow(i64),
+    LatchCountMissing,
+    LatchCountMismatch {
+        stored: u32,
+        requested: u32,
+    },
     TooManyPermits,
     InvalidStoredLimit,
     TokenNotFound,
@@ -200,6 +206,14 @@ impl RpcError {
     /// Like [`invalid_segment`](Self::invalid_segment), for a name that may contain slashes except at its end.
     pub(crate) fn invalid_path(field: &str, name: &str, error: NameError) -> Self {
         Self::invalid_name(field, name, error, "end with")
+    }
+
+    /// Returns the error for a counter or latch whose key holds `value`. A status travels in a header, so the value is shortened.
+    pub(crate) fn not_an_integer(value: &[u8]) -> Self {
+        const SHOWN_MAX: usize = 64;
+        let start = String::from_utf8_lossy(&value[..value.len().min(SHOWN_MAX)]);
+        let ellipsis = if value.len() > SHOWN_MAX { "..." } else { "" };
+        Self::NotAnInteger(format!("{start}{ellipsis}").into())
     }
 
     /// Returns the error for a `value` of `field` that exceeds `max`.
@@ -407,19 +421,16 @@ impl RpcError {
                 "baton: this session already holds or is waiting for one of these locks",
             ),
             Self::Deadlock(_) => (Aborted, "baton: this session would wait for itself"),
-            Self::NotAnInteger => (
+            Self::NotAnInteger(_) => (
                 FailedPrecondition,
-                "baton: the key of this counter or latch holds a non-integer value: another client has overwritten it",
+                "baton: the key of this counter or latch holds the non-integer value",
             ),
-            Self::CounterOverflow => (
-                OutOfRange,
-                "baton: the addition would overflow the counter, which is a signed 64-bit integer",
-            ),
-            Self::LatchCountMismatch => (
+            Self::CounterOverflow(_) => (OutOfRange, "baton: counter overflow"),
+            Self::LatchCountMissing => (
                 FailedPrecondition,
-                "baton: the latch's count is not set, or differs from the requested count: pass the same count in every call, \
-                 or reset the latch",
+                "baton: the latch has no count yet: set `count` to the number of participants",
             ),
+            Self::LatchCountMismatch { .. } => (FailedPrecondition, "baton: latch count mismatch"),
             Self::TooManyPermits => (
                 FailedPrecondition,
                 "baton: `permits` exceeds the semaphore's limit: request fewer permits, or raise the limit",
@@ -684,6 +695,20 @@ impl From<RpcError> for Status {
             ),
             RpcError::PartlyPushed(_, why) => Self::new(code, format!("{text}: {why}")),
             RpcError::Deadlock(cycle) => Self::new(code, format!("{text}: {cycle}")),
+            RpcError::NotAnInteger(value) => Self::new(
+                code,
+                format!("{text} {value:?}: another client has overwritten it"),
+            ),
+            RpcError::CounterOverflow(add) => Self::new(
+                code,
+                format!("{text}: adding {add} would exceed the range of a signed 64-bit integer"),
+            ),
+            RpcError::LatchCountMismatch { stored, requested } => Self::new(
+                code,
+                format!(
+                    "{text}: the latch has count {stored}, not {requested}; pass the same count in every call, or reset the latch"
+                ),
+            ),
             RpcError::TooManyLocks(count) => {
                 let max = baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
                 Self::new(code, format!("{text}: got {count}, the maximum is {max}"))

@@ -76,9 +76,10 @@ impl RpcError {
             | Self::TooManyWorkers
             | Self::ShardGroupInUse
             | Self::AlreadyInWaitQueue
-            | Self::NotAnInteger
-            | Self::CounterOverflow
-            | Self::LatchCountMismatch
+            | Self::NotAnInteger(_)
+            | Self::CounterOverflow(_)
+            | Self::LatchCountMissing
+            | Self::LatchCountMismatch { .. }
             | Self::TooManyPermits
             | Self::InvalidStoredLimit
             | Self::NoSuccessor
