@@ -13,6 +13,7 @@ mod help;
 mod outage;
 mod output;
 mod platform;
+mod process_set;
 mod progress;
 mod signals;
 mod supervise;

@@ -27,21 +27,47 @@ pub fn has_live_process(group: Pid) -> bool {
     if rustix::process::test_kill_process_group(group).is_err() {
         return false;
     }
-    let processes = std::fs::read_dir("/proc").ok();
-    let Some(processes) = processes.filter(|_| Path::new("/proc/self/stat").exists()) else {
-        return true;
-    };
-    let group = group.as_raw_nonzero().to_string();
-    processes.flatten().any(|process| {
-        let stat = std::fs::read_to_string(process.path().join("stat")).unwrap_or_default();
-        // State, parent and group follow the command name, which may contain any character.
-        let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-        let mut fields = fields.split_ascii_whitespace();
-        let is_living = fields
-            .next()
-            .is_some_and(|state| state != "Z" && state != "X");
-        is_living && fields.nth(1) == Some(&group)
-    })
+    let is_live_member = |process: &Process| process.is_live && process.group == Some(group);
+    processes().is_none_or(|processes| processes.iter().any(is_live_member))
+}
+
+/// Makes this process the parent of its orphaned descendants, so that it can still find them. Does nothing on macOS.
+pub fn adopt_orphans() {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+}
+
+/// An entry of the process table.
+#[derive(Clone, Copy, Debug)]
+pub struct Process {
+    pub pid: Pid,
+    /// `None` if the parent is outside this PID namespace.
+    pub parent: Option<Pid>,
+    /// `None` if the group's leader is outside this PID namespace.
+    pub group: Option<Pid>,
+    /// The process is not a zombie.
+    pub is_live: bool,
+}
+
+/// Lists all processes, or returns `None` without `/proc`.
+pub fn processes() -> Option<Vec<Process>> {
+    let entries = std::fs::read_dir("/proc").ok();
+    let entries = entries.filter(|_| Path::new("/proc/self/stat").exists())?;
+    let pid = |text: &str| Pid::from_raw(text.parse::<i32>().ok()?.max(0));
+    let processes = entries.flatten().filter_map(|entry| {
+        let own = pid(entry.file_name().to_str()?)?;
+        let stat = std::fs::read(entry.path().join("stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        // State, parent and group follow the command name, which may contain any byte.
+        let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
+        Some(Process {
+            pid: own,
+            is_live: !matches!(fields.next()?, "Z" | "X"),
+            parent: pid(fields.next()?),
+            group: pid(fields.next()?),
+        })
+    });
+    Some(processes.collect())
 }
 
 /// Returns the `signals` that this process ignores.

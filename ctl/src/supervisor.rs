@@ -9,8 +9,8 @@
 //!   command                      own process group, which receives the signals
 //! ```
 //!
-//! With `--foreground` the command stays in the group of `batonctl` so that it can read from the terminal, and signals go
-//! only to its own process.
+//! With `--foreground` the command stays in the group of `batonctl` so that it can read from the terminal. Its descendants
+//! are then stopped one by one, only on Linux and only by the supervisor, and they may keep running if the command exits by itself.
 //!
 //! | Failure | Effect on the command |
 //! | --- | --- |
@@ -36,7 +36,7 @@ use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, send, sendmsg,
 };
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -45,7 +45,8 @@ use tokio::signal::unix::{self, SignalKind};
 
 use crate::go::rounded;
 use crate::output::{flush_stderr, print_stderr, queue_stderr};
-use crate::platform::{die_with_parent, has_live_process, this_program};
+use crate::platform::{adopt_orphans, die_with_parent, this_program};
+use crate::process_set::ProcessSet;
 use crate::signals::{Signals, is_termination};
 
 /// First argument of a supervisor process. Its options and the command follow.
@@ -490,11 +491,12 @@ async fn supervise_command(
     let socket = Socket::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
     let (directives, mut reports) = UnixStream::from_std(socket)?.into_split();
-    let group = match rustix::process::getppid() {
-        Some(owner) if options.foreground => rustix::process::getpgid(Some(owner))?
-            .as_raw_nonzero()
-            .get(),
-        _ => 0,
+    let shared_group = match rustix::process::getppid() {
+        Some(owner) if options.foreground => {
+            adopt_orphans();
+            Some(rustix::process::getpgid(Some(owner))?)
+        }
+        _ => None,
     };
     // Install the handlers first, because the command may be suspended as soon as it starts.
     let signals = Signals::new(true)?;
@@ -505,7 +507,7 @@ async fn supervise_command(
         .arg(std::process::id().to_string())
         .args(command)
         .stdin(stdin.map_or_else(Stdio::null, Stdio::from))
-        .process_group(group)
+        .process_group(Pid::as_raw(shared_group))
         .spawn()?;
     let pid = child
         .id()
@@ -514,6 +516,10 @@ async fn supervise_command(
     let _ = reports.write_all(&Report::Started(pid).encode()).await;
     let mut watch = Monitor {
         command: pid,
+        processes: shared_group.map_or(ProcessSet::Group(pid), |group| ProcessSet::Foreground {
+            command: pid,
+            group,
+        }),
         until,
         stopping: Stopping::No,
         is_asked_to_end: false,
@@ -523,12 +529,13 @@ async fn supervise_command(
     let status = watch
         .until_ended(child, signals, child_changed, &mut directives, &mut reports)
         .await?;
-    if watch.stopping == Stopping::No {
+    let was_interrupted = watch.is_asked_to_end || status.signal().is_some();
+    if watch.stopping == Stopping::No && (was_interrupted || !options.foreground) {
         watch.stop_leftovers(&mut directives).await;
     }
     let stopped_for = (watch.stopping != Stopping::No).then_some(watch.until.cause);
-    if stopped_for.is_some() && !options.foreground {
-        // Kill the rest of the process group too.
+    if stopped_for.is_some() {
+        // Kill the command's remaining processes too.
         watch.signal_command(Signal::KILL);
     }
     let code = code_of(status);
@@ -556,6 +563,7 @@ enum Stopping {
 
 struct Monitor {
     command: Pid,
+    processes: ProcessSet,
     until: Deadline,
     stopping: Stopping,
     /// Whether a termination signal was forwarded.
@@ -596,24 +604,35 @@ impl Monitor {
                 },
                 // A signal to the supervisor is meant for the command.
                 signal = signals.next() => self.forward(signal),
-                _ = child_changed.recv() => match suspended_by(self.command) {
-                    Some(Signal::TTIN | Signal::TTOU) if self.is_asked_to_end && !self.options.foreground => {
-                        // It would wait forever, e.g. to restore the terminal's settings before it exits.
-                        self.signal_command(Signal::KILL);
-                        self.status_message("the command needs the terminal in order to exit: killing it (SIGKILL)");
-                    }
-                    Some(_) => {
-                        let _ = reports.write_all(&Report::Suspended.encode()).await;
-                    }
-                    None => {}
-                },
+                _ = child_changed.recv() => {
+                    self.processes.reap_orphans();
+                    self.handle_suspension(reports).await;
+                }
             }
+        }
+    }
+
+    async fn handle_suspension(&self, reports: &mut OwnedWriteHalf) {
+        match suspended_by(self.command) {
+            Some(Signal::TTIN | Signal::TTOU)
+                if self.is_asked_to_end && !self.options.foreground =>
+            {
+                // It would wait forever, e.g. to restore the terminal's settings before it exits.
+                self.signal_command(Signal::KILL);
+                self.status_message(
+                    "the command needs the terminal in order to exit: killing it (SIGKILL)",
+                );
+            }
+            Some(_) => {
+                let _ = reports.write_all(&Report::Suspended.encode()).await;
+            }
+            None => {}
         }
     }
 
     /// Stops the processes that outlived the command, which would otherwise run on without the lock.
     async fn stop_leftovers(&self, directives: &mut Frames) {
-        if self.options.foreground || self.options.leave || !self.has_leftovers() {
+        if self.options.leave || !self.processes.has_live_process() {
             return;
         }
         self.status_message("the command has exited; stopping its remaining processes (SIGTERM)");
@@ -622,7 +641,7 @@ impl Monitor {
         let grace = self.until.kill.saturating_sub(self.until.terminate);
         let mut until = self.until;
         let killed_at = now() + grace;
-        while self.has_leftovers() {
+        while self.processes.has_live_process() {
             if now() >= killed_at.min(until.kill) {
                 self.signal_command(Signal::KILL);
             }
@@ -639,11 +658,6 @@ impl Monitor {
         }
     }
 
-    /// Returns whether the command's process group still has a live member.
-    fn has_leftovers(&self) -> bool {
-        has_live_process(self.command)
-    }
-
     fn held(&self) -> &'static str {
         self.options.kind.name()
     }
@@ -655,10 +669,10 @@ impl Monitor {
     }
 
     fn signal_command(&self, signal: Signal) {
-        let sent = if self.options.foreground {
-            kill_process(self.command, signal)
-        } else {
-            kill_process_group(self.command, signal)
+        let is_stopping = matches!(signal, Signal::TERM | Signal::KILL | Signal::CONT);
+        let sent = match self.options.foreground && !is_stopping {
+            true => kill_process(self.command, signal),
+            false => self.processes.signal(signal),
         };
         // ESRCH means that it has exited. EPERM is possible if it changed its user, e.g. with sudo.
         if let Err(error) = sent

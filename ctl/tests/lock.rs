@@ -3,7 +3,7 @@
 mod support;
 
 use rustix::process::{Pid, Signal};
-use support::background::{Background, only_child, signal_group, wait_for_exit};
+use support::background::{Background, is_running, only_child, signal_group, wait_for_exit};
 use support::proxy::Proxy;
 use support::{SHORT_TTL, Server, Tool, WARNING_TTL};
 
@@ -26,6 +26,16 @@ impl Server {
 
     fn lock(&self, flags: &[&str], script: &str) -> Background {
         self.lock_at(&self.address, flags, script)
+    }
+
+    /// Like [`lock`](Self::lock) with `--foreground`. It gets its own session, because the command's exit can orphan the process
+    /// group, and the kernel would then send SIGHUP to the stopped processes of other tests.
+    fn lock_in_foreground(&self, script: &str) -> Background {
+        let script = format!("cd {} && {script}", self.cluster.directory().display());
+        let batonctl = env!("CARGO_BIN_EXE_batonctl");
+        let mut arguments = vec![batonctl, "lock", "name", "--foreground", SHORT_TTL];
+        arguments.extend(["--", "sh", "-c", &script]);
+        Background::start_program("setsid", &self.address, &arguments)
     }
 
     /// Returns the number of holders and waiters of the lock `name`.
@@ -270,6 +280,35 @@ async fn killing_batonctl_kills_the_command_before_the_next_holder_runs() {
     let mut next = server.lock(&[], CHECK_OVERLAP);
     assert_eq!(next.line().await, "ALONE");
     wait_for_exit(command).await;
+}
+
+#[tokio::test]
+async fn stopping_a_foreground_command_stops_its_descendants_before_the_next_holder_runs() {
+    let server = Server::start().await;
+    // The second child is an orphan, whose parent has exited.
+    for start in ["sh child; :", "(sh child &); sleep 1000"] {
+        for signal in [Signal::TERM, Signal::KILL] {
+            let child = server.cluster.directory().join("child");
+            std::fs::write(child, IGNORE_SIGTERM).expect("written");
+            let mut holder = server.lock_in_foreground(start);
+            let child = holder.read_pid().await;
+            holder.signal(signal);
+            let mut next = server.lock(&[], "echo acquired");
+            assert_eq!(next.line().await, "acquired");
+            assert!(!is_running(child), "{start}, {signal:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_foreground_command_that_exits_by_itself_leaves_its_background_processes() {
+    let server = Server::start().await;
+    let mut holder = server.lock_in_foreground("sleep 1000 >/dev/null 2>&1 & echo $!");
+    let child = holder.read_pid().await;
+    let mut next = server.lock(&[], "echo acquired");
+    assert_eq!(next.line().await, "acquired");
+    assert!(is_running(child));
+    rustix::process::kill_process(child, Signal::KILL).expect("a running process");
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ pub struct Options {
     /// Label that identifies this session to other clients [default: user, host, PID and command]
     #[arg(long)]
     pub label: Option<String>,
-    /// Let the command read from the terminal; its child processes are then not stopped with it
+    /// Let the command read from the terminal. Implies --leave if the command exits by itself
     #[arg(long)]
     pub foreground: bool,
     /// Keep the command's background processes running after it exits

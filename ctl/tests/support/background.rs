@@ -150,13 +150,17 @@ fn state(pid: Pid) -> Option<char> {
 /// Waits until a process has exited. A zombie counts as exited.
 pub async fn wait_for_exit(pid: Pid) {
     let wait = async {
-        while state(pid).is_some_and(|state| state != 'Z') {
+        while is_running(pid) {
             poll_again().await;
         }
     };
     tokio::time::timeout(LIMIT, wait)
         .await
         .expect("the process exits");
+}
+
+pub fn is_running(pid: Pid) -> bool {
+    state(pid).is_some_and(|state| state != 'Z')
 }
 
 pub fn signal_group(leader: Pid, signal: Signal) {
