@@ -7,6 +7,7 @@ pub mod nesting;
 mod run;
 
 use std::ffi::OsString;
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use baton_client::Refusal;
@@ -16,6 +17,7 @@ use baton_recipes::{
 
 use self::nesting::Wanted;
 use super::session::{self, Options};
+use crate::arguments::Program;
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::go;
@@ -180,7 +182,9 @@ impl<'a> Holding<'a> {
             wanted: Wanted::Exclusive(vec![name.to_owned()]),
             yields: false,
             reporter: Reporter {
-                quiet: options.quiet,
+                // etcdctl prints no progress, and cron mails whatever a job prints.
+                quiet: options.quiet
+                    || Program::current() == Program::Etcdctl && !std::io::stderr().is_terminal(),
             },
             signals,
             grace,
