@@ -27,11 +27,7 @@ pub(super) async fn check(
     let Err(difference) = compare(name, listed, advertised, |a, b| a == b) else {
         return Ok(());
     };
-    if listed.len() != advertised.len() {
-        return Err(difference);
-    }
-    let port = |url: &Url| url.host_port().map(|(_, port)| port);
-    compare(name, listed, advertised, |a, b| port(a) == port(b))?;
+    check_without_dns(name, listed, advertised)?;
 
     let deadline = Instant::now() + LOOKUP_TIMEOUT;
     let mut hosts = Hosts::new();
@@ -51,6 +47,25 @@ pub(super) async fn check(
             .map(|(host, at)| format!("{host} resolves to {at:?}"));
         format!("{difference}; {}", found.collect::<Vec<_>>().join(", "))
     })
+}
+
+/// Fails if the URLs differ whatever their host names resolve to.
+pub(super) fn check_without_dns(
+    name: &str,
+    listed: &[Url],
+    advertised: &[Url],
+) -> Result<(), String> {
+    if listed.len() != advertised.len() {
+        return compare(name, listed, advertised, |a, b| a == b);
+    }
+    let literal = |url: &Url| url.host_port()?.0.parse::<IpAddr>().ok();
+    compare(name, listed, advertised, |a, b| {
+        port(a) == port(b) && literal(a).zip(literal(b)).is_none_or(|(a, b)| a == b)
+    })
+}
+
+fn port(url: &Url) -> Option<u16> {
+    url.host_port().map(|(_, port)| port)
 }
 
 fn addresses<'a>(url: &Url, hosts: &'a Hosts) -> &'a [IpAddr] {

@@ -275,12 +275,24 @@ impl Config {
     /// # Errors
     /// The URLs differ, or a host cannot be resolved within 30 seconds.
     pub async fn check_advertised(&self) -> Result<(), ConfigError> {
-        let listed = self.first_start.cluster.get(&self.name);
-        let listed = listed.map_or(&[][..], Vec::as_slice);
-        let advertised = &self.addresses.advertise_peers;
+        let (listed, advertised) = (self.listed_peer_urls(), &self.addresses.advertise_peers);
         advertised::check(&self.name, listed, advertised, advertised::look_up)
             .await
             .map_err(ConfigError::fatal)
+    }
+
+    /// The part of [`check_advertised`](Self::check_advertised) that needs no lookup.
+    ///
+    /// # Errors
+    /// The URLs differ in a way that no DNS change can fix.
+    pub fn check_advertised_without_dns(&self) -> Result<(), ConfigError> {
+        let (listed, advertised) = (self.listed_peer_urls(), &self.addresses.advertise_peers);
+        advertised::check_without_dns(&self.name, listed, advertised).map_err(ConfigError::fatal)
+    }
+
+    fn listed_peer_urls(&self) -> &[Url] {
+        let listed = self.first_start.cluster.get(&self.name);
+        listed.map_or(&[], Vec::as_slice)
     }
 
     /// Returns the URLs advertised to peers.
@@ -378,7 +390,10 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         quota_backend_bytes,
         max_txn_ops: settings.at_least_one("max-txn-ops")?,
         max_request_bytes: settings.at_least_one("max-request-bytes")?,
-        max_concurrent_streams: settings.at_least_one("max-concurrent-streams")?,
+        max_concurrent_streams: match settings.within("max-concurrent-streams")? {
+            0 => u32::MAX,
+            limit => limit,
+        },
         grpc_keepalive_interval: non_zero(settings.duration("grpc-keepalive-interval")),
         grpc_keepalive_timeout: settings.duration("grpc-keepalive-timeout"),
         socket_reuse_port: settings.is_on("socket-reuse-port"),

@@ -373,6 +373,12 @@ fn conflicting_settings_are_rejected_with_etcd_error_texts() {
 }
 
 #[test]
+fn zero_concurrent_streams_means_no_limit() {
+    let config = flags(&["--max-concurrent-streams=0"]);
+    assert_eq!(config.max_concurrent_streams, u32::MAX);
+}
+
+#[test]
 fn retention_accepts_hours_durations_or_revisions() {
     for (mode, retention, expected) in [
         (

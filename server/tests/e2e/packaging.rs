@@ -70,6 +70,7 @@ fn an_invalid_config_file_exits_with_1_as_in_etcd_but_is_not_restarted_by_system
         "election-timeout: 1",
         "initial-cluster: nonsense",
         "initial-cluster: other=http://localhost:2380",
+        "initial-cluster: default=http://localhost:1",
         "migrate-from-etcd: true",
     ] {
         std::fs::write(&file, format!("{member}{text}")).expect("written");

@@ -115,7 +115,7 @@ pub(in crate::config) const MEMBER: &[Flag] = &[
         "4294967295",
         Uint,
         Honored,
-        "Maximum number of concurrent HTTP/2 streams per client connection.",
+        "Maximum number of concurrent HTTP/2 streams per client connection. 0 means no limit.",
     ),
     flag(
         "grpc-keepalive-min-time",

@@ -15,6 +15,7 @@ pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {
     let found = match &first_start.discovery {
         None => {
             let bootstrap = config.bootstrap()?;
+            config.check_advertised_without_dns()?;
             let checked = config.check_advertised().await;
             checked.map_err(BootError::Advertised)?;
             return Ok(bootstrap);
