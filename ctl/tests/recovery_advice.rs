@@ -335,6 +335,24 @@ async fn a_partial_or_damaged_restore_is_repeated() {
 }
 
 #[tokio::test]
+async fn a_restore_that_was_copied_over_the_old_raft_log_is_repeated() {
+    let mut cluster = single().await;
+    let file = backup(&cluster).await;
+    cluster.members[0].kill();
+    let (data, old) = (
+        cluster.members[0].data_directory(),
+        cluster.directory().join("old"),
+    );
+    fs::rename(&data, &old).expect("moved");
+    restore(&Tool::batonctl(), &cluster.members[0], &file, "").await;
+    fs::rename(old.join("member/log"), data.join("member/log")).expect("moved");
+    let message = fatal_error(&mut cluster.members[0], &[]).await;
+    assert!(message.contains("log of an earlier cluster"), "{message}");
+    fs::remove_dir_all(data).expect("removed");
+    restore_as_advised(&message, &mut cluster, &file).await;
+}
+
+#[tokio::test]
 async fn a_missing_discovery_size_is_set() {
     let service = single().await;
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");

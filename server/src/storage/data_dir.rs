@@ -74,6 +74,9 @@ pub struct Origin {
     /// The etcd database in the same directory that the member imported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<Fingerprint>,
+    /// `etcdutl snapshot restore` wrote that database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_etcd_restore: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

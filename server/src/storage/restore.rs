@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use baton_proto::log::command::Op;
 use baton_proto::log::{
@@ -50,6 +50,11 @@ pub enum RestoreError {
         "the cluster configuration of the restored snapshot is invalid: {0}. {RESTORE_AGAIN_HELP}"
     )]
     Cluster(String),
+    #[error(
+        "{0} holds a restored snapshot and the Raft log of an earlier cluster, whose entries must not be applied to it. Move the \
+         directory away, and run `batonctl snapshot restore FILE --data-dir NEW` again"
+    )]
+    EarlierLog(PathBuf),
     #[error("the restored snapshot cannot be imported: {0}")]
     State(#[from] StateError),
     #[error("the restored snapshot cannot be imported: {0}")]
@@ -74,6 +79,10 @@ pub async fn import(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreEr
     if let Some(wal_dir) = wal_dir {
         data_dir.set_log_dir(wal_dir)?;
     }
+    let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
+    if log.state().has_served() {
+        return Err(RestoreError::EarlierLog(path.to_owned()));
+    }
     tracing::info!(name = restored.name, "importing a restored snapshot");
     for warning in safeguards.restore_warnings() {
         tracing::warn!("restored from a backup: {warning}");
@@ -83,7 +92,6 @@ pub async fn import(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreEr
     let cluster = cluster(restored.clone(), safeguards, &extensions)?;
     let import = Import::read(&database, membership(&cluster), restored.bump_revision)?;
     import.write(&data_dir.open_state()?, cluster.cluster_id)?;
-    let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
     begin_log(&log, safeguards).await?;
     let identity = Identity {
         cluster_id: cluster.cluster_id,

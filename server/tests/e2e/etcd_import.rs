@@ -585,3 +585,45 @@ async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quo
         assert_eq!(id_of(&client).await, id);
     }
 }
+
+#[tokio::test]
+async fn a_backup_that_etcd_restored_next_to_batons_data_is_not_ignored() {
+    let mut cluster = start_cluster(&baton(), 1).await;
+    let Some(etcdctl) = Etcdctl::installed(&cluster.urls()) else {
+        return skip("etcdctl is not installed");
+    };
+    let restore = Program::installed("BATON_ETCDUTL", "etcdctl").expect("etcdctl");
+    let backup = cluster.directory().join("backup.db").display().to_string();
+    let saved = etcdctl.run(&["snapshot", "save", &backup]).await;
+    saved.expect("a backup");
+    let restored = cluster.directory().join("restored");
+    let member = &mut cluster.members[0];
+    let data = member.data_directory();
+    // The second round restores over an import of the same backup.
+    for _ in 0..2 {
+        member.terminate().await.expect("a clean stop");
+        let mut flags = member.arguments();
+        flags.retain(|flag| !flag.contains("listen") && !flag.contains("client"));
+        flags.retain(|flag| !flag.contains("cluster-state"));
+        let mut command = tokio::process::Command::new(&restore);
+        command.args(["snapshot", "restore", &backup]).args(flags);
+        let output = command.arg("--data-dir").arg(&restored).output().await;
+        assert!(output.expect("the tool runs").status.success());
+        let move_parts = |from: &Path, to: &Path| {
+            for part in ["member/snap", "member/wal"] {
+                let _ = fs::remove_dir_all(to.join(part));
+                fs::rename(from.join(part), to.join(part)).expect("moved");
+            }
+        };
+        move_parts(&restored, &data);
+        let refusal = startup_error(member.command_with(&[])).await;
+        assert!(refusal.contains("To start from the backup"), "{refusal}");
+
+        move_parts(&data, &restored);
+        fs::remove_dir_all(&data).expect("removed");
+        fs::rename(&restored, &data).expect("moved");
+        member.start_with(&[]).expect("start");
+        let serves = async || member.client().revision().await.is_ok();
+        until("the restored member serves", serves).await;
+    }
+}

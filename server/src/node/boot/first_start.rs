@@ -216,7 +216,7 @@ async fn join(config: &Config, running: &MembersResponse) -> Result<Membership, 
         origin: Origin {
             has_joined: true,
             token: running.bootstrap_token.clone(),
-            etcd: None,
+            ..Origin::default()
         },
     })
 }

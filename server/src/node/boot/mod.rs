@@ -202,7 +202,7 @@ pub async fn start(
         return Err(ImportError::NothingToMigrate(config.data_dir.clone()).into());
     }
     let mut data_dir = DataDir::open(&config.data_dir)?;
-    etcd_import::check_original(&data_dir)?;
+    etcd_import::check_original(config, &data_dir)?;
     let found = data_dir.identity();
     match wal_dir {
         Some(wal_dir) if found.is_none() && config.force_new_cluster => {

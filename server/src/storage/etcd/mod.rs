@@ -1,4 +1,4 @@
-//! Reads the data directory of a stopped etcd 3.4 to 3.7 member. Nothing here writes to it.
+//! Reads the data directory of a stopped etcd 3.4 to 3.7 member. Nothing here changes etcd's files.
 //!
 //! ```text
 //! <data-dir>/member/snap/db       the applied state, as a bbolt database
@@ -30,6 +30,8 @@ use wal::{Content, SnapshotMark, Wal};
 pub(super) const DATABASE: &str = "member/snap/db";
 /// The default WAL directory, relative to the data directory.
 pub(super) const WAL: &str = "member/wal";
+/// An empty file next to a restored database that has been imported. etcd skips it.
+const IMPORT_MARKER: &str = "imported-by-baton";
 
 /// Why an etcd data directory cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -203,6 +205,21 @@ impl EtcdDir {
 /// Whether `data_dir` has an etcd database.
 pub(crate) fn has_database(data_dir: &Path) -> bool {
     data_dir.join(DATABASE).exists()
+}
+
+/// Marks the restored database in `data_dir` as imported. A later restore, which may have the same [`Fingerprint`], lacks the mark.
+pub(crate) fn mark_imported(data_dir: &Path) -> io::Result<()> {
+    let database = data_dir.join(DATABASE);
+    let directory = database.parent().unwrap_or(data_dir);
+    super::fs_util::write_durably(directory, IMPORT_MARKER, &[])
+}
+
+/// Whether [`mark_imported`] was called for the database in `data_dir`.
+pub(crate) fn is_marked_imported(data_dir: &Path) -> bool {
+    data_dir
+        .join(DATABASE)
+        .with_file_name(IMPORT_MARKER)
+        .exists()
 }
 
 /// Whether `dir` has segments of etcd's WAL.

@@ -70,6 +70,13 @@ pub struct LogState {
     pub last: Option<LogId>,
 }
 
+impl LogState {
+    /// Whether Raft has run on this log. An import writes no vote, and entries only in term 0.
+    pub fn has_served(&self) -> bool {
+        self.vote.is_some() || self.last.is_some_and(|last| last.term > 0)
+    }
+}
+
 /// Returns the index that follows `last`.
 pub(super) fn next_after(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index + 1)

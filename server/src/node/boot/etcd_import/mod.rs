@@ -48,8 +48,8 @@ pub enum ImportError {
     Database(#[from] baton_snapshot::Error),
     /// The database lacks changes that etcd may have acknowledged.
     #[error(
-        "etcd's WAL holds committed entries that its database lacks, so etcd was not stopped cleanly. {RETRY_HELP}. If etcd 3.4 \
-         did stop cleanly, the entries are rejected requests: write any key before you stop it"
+        "etcd's WAL holds committed entries that its database lacks: etcd was not stopped cleanly, or it is etcd 3.4 and rejected \
+         its last requests. {RETRY_HELP}. With etcd 3.4, write any key just before you stop it"
     )]
     Incomplete,
     /// Another member has another state.
@@ -99,6 +99,12 @@ pub enum ImportError {
          members, and start them with --migrate-from-etcd"
     )]
     EtcdRanAgain(PathBuf),
+    /// A runbook has replaced etcd's files with a restored backup, but has left Baton's.
+    #[error(
+        "{0} holds both Baton's data and a backup that etcdutl has restored. To start from the backup, delete everything in member/ \
+         except snap and wal, and baton/ in --wal-dir. To keep Baton's data, {DELETE_HELP}"
+    )]
+    RestoredOverData(PathBuf),
     /// Baton's files cannot be written.
     #[error(
         "cannot import etcd's data: {0}. etcd's files are unchanged; the next start tries again"
@@ -143,7 +149,7 @@ pub(super) async fn run(
     }
     let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread);
     let log = log.map_err(io_error)?;
-    if log.state().vote.is_some() || log.state().last.is_some_and(|last| last.index > 0) {
+    if log.state().has_served() {
         return Err(ImportError::AlreadyServed(path.clone()).into());
     }
     tracing::info!(
@@ -165,10 +171,14 @@ pub(super) async fn run(
     let nodes = source.membership.nodes.iter();
     let members: BTreeMap<_, _> = nodes.map(|(id, it)| (*id, it.peer_urls.clone())).collect();
     data_dir.save_members(&members).map_err(ImportError::from)?;
+    if source.is_restored {
+        etcd::mark_imported(path).map_err(ImportError::from)?;
+    }
     let origin = Origin {
         has_joined: false,
         token: config.first_start.proven_token(&members),
         etcd: Some(source.fingerprint),
+        is_etcd_restore: source.is_restored,
     };
     Ok(data_dir.claim_with(identity, origin)?)
 }
@@ -241,10 +251,17 @@ async fn import_state(
     Ok(identity)
 }
 
-/// Fails if etcd has run in the data directory since the import, as it does after a rollback.
-pub(super) fn check_original(data_dir: &DataDir) -> Result<(), ImportError> {
+/// Fails if the data directory has etcd's files in a state that was not imported, as it does after a rollback or a second restore.
+pub(super) fn check_original(config: &Config, data_dir: &DataDir) -> Result<(), ImportError> {
     let path = data_dir.path();
-    match (data_dir.origin().etcd, Fingerprint::find(path)) {
+    let is_restored =
+        || EtcdDir::open(path, config.wal_dir.as_deref()).is_ok_and(|it| it.is_restored);
+    let origin = data_dir.origin();
+    let lost_mark = origin.is_etcd_restore && !etcd::is_marked_imported(path);
+    match (origin.etcd, Fingerprint::find(path)) {
+        (imported, Some(found)) if (imported != Some(found) || lost_mark) && is_restored() => {
+            return Err(ImportError::RestoredOverData(path.to_owned()));
+        }
         (Some(imported), Some(found)) if imported != found => {
             return Err(ImportError::EtcdRanAgain(path.to_owned()));
         }
