@@ -1,4 +1,4 @@
-//! `chaos quick`: the short campaign that CI runs.
+//! `chaos quick`: the short campaign.
 
 use std::fs;
 use std::path::Path;
