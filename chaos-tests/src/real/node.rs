@@ -26,7 +26,7 @@ use super::clock::Clock;
 use super::disk::Disk;
 use super::host::program;
 use super::wait::until;
-use crate::client::Dial;
+use crate::client::{Dial, NO_RESPONSE};
 use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, Usage};
 use crate::workload::auth::ROOT;
 
@@ -421,7 +421,7 @@ impl Node {
         let asked = client.status(pb::StatusRequest::default());
         match tokio::time::timeout(RESPONSE_TIMEOUT, asked).await {
             Ok(answer) => Ok(answer?.into_inner()),
-            Err(_) => Err(Status::deadline_exceeded("no response in time")),
+            Err(_) => Err(Status::deadline_exceeded(NO_RESPONSE)),
         }
     }
 

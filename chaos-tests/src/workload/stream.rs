@@ -10,7 +10,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::Context;
-use crate::client::Client;
+use crate::client::{Client, NO_RESPONSE};
 use crate::history::{CallerId, Member, Record, Recorder, WatchEvent, WatchStep};
 
 /// The watch ID of a response for all watchers on a stream.
@@ -122,7 +122,7 @@ impl Stream {
         let opening = service.watch(UnboundedReceiverStream::new(receiver));
         let opened = tokio::time::timeout(context.call_timeout, opening)
             .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("no response in time")));
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded(NO_RESPONSE)));
         match opened {
             Ok(responses) => Ok(Self {
                 watchers,

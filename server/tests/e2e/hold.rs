@@ -726,19 +726,14 @@ async fn concurrent_additions_at_different_members_reserve_disjoint_ranges() {
 #[tokio::test]
 async fn an_overwritten_counter_reports_the_start_of_its_value() {
     let fixture = Fixture::of(1).await;
-    let channel = fixture.client().channel();
-    let overwrite = PutRequest {
-        key: "baton.recipes/counter/ids".into(),
-        value: "text ".repeat(100_000).into(),
-        ..Default::default()
-    };
-    let put = KvClient::new(channel.clone()).put(overwrite).await;
-    put.expect("a put");
+    let client = fixture.client();
+    let put = client.put("baton.recipes/counter/ids", "text ".repeat(100_000));
+    put.await.expect("a put");
     let add = CountRequest {
         counter: "ids".to_owned(),
         add: 1,
     };
-    let counted = BatonClient::new(channel).count(add).await;
+    let counted = BatonClient::new(client.channel()).count(add).await;
     let status = counted.expect_err("a non-integer value");
     assert!(status.message().contains("text text...\""), "{status}");
 }

@@ -14,7 +14,7 @@ use tonic::{Code, Request, Status};
 
 use super::rpc::Baton;
 use super::{Actor, Done, Incarnation, RETRY_DELAY};
-use crate::client::Connection;
+use crate::client::{Connection, NO_RESPONSE};
 use crate::history::{Nanos, RecipeEvent, Share};
 use crate::workload::{Context, auth, kv_ops};
 
@@ -128,7 +128,7 @@ async fn write(
     let mut request = Request::new(kv_ops::batch(ops));
     let metadata = request.metadata_mut();
     metadata.insert("baton-fencing-token", token.into());
-    let silence = |_| Status::unavailable("no response in time");
+    let silence = |_| Status::unavailable(NO_RESPONSE);
     let written = timeout(call_timeout, KvClient::new(line).txn(request)).await;
     written.map_err(silence)?.map(drop)
 }

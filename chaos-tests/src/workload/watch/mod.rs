@@ -192,7 +192,7 @@ impl Watcher {
                 advance(&mut cursors, &mut open, &watchers, &response);
             }
             Ok(None) => {
-                stream.give_up(&Status::deadline_exceeded("no response in time"));
+                stream.give_up(&Status::deadline_exceeded(crate::client::NO_RESPONSE));
                 return;
             }
             Err(_) => return,
