@@ -167,10 +167,8 @@ impl<'a> Extensions<'a> {
                 self.forbids_clients = !usage.client_auth;
             }
             ParsedExtension::SubjectAlternativeName(names) => {
-                // x509-parser also reads the constructed form of an email address, DNS name, URI or IP address.
                 let encoded = der::fields(extension.value).ok_or("cannot be decoded")?;
-                let mut tags = encoded.iter().map(|(tag, _)| *tag);
-                if tags.any(|tag| matches!(tag, 0xa1 | 0xa2 | 0xa6 | 0xa7)) {
+                if encoded.iter().any(|(tag, _)| is_constructed_name(tag)) {
                     return Err("has an invalid name");
                 }
                 self.names = Names::parse(&names.general_names)?;
@@ -185,6 +183,13 @@ impl<'a> Extensions<'a> {
                     && excluded.is_some_and(|(_, list)| !list.is_empty())
                 {
                     return Err("cannot be decoded");
+                }
+                let mut subtrees = encoded
+                    .iter()
+                    .filter_map(|(_, list)| der::elements(list))
+                    .flatten();
+                if subtrees.any(|(_, name)| name.first().is_some_and(is_constructed_name)) {
+                    return Err("has an invalid constraint");
                 }
                 let constraints = NameConstraints::parse(constraints)?;
                 is_handled = !constraints.has_unknown_type;
@@ -217,6 +222,11 @@ impl<'a> Extensions<'a> {
         }
         Ok(())
     }
+}
+
+/// Detects the constructed form of an email address, DNS name, URI or IP address, which x509-parser reads and Go does not.
+fn is_constructed_name(tag: &u8) -> bool {
+    matches!(tag, 0xa1 | 0xa2 | 0xa6 | 0xa7)
 }
 
 /// Returns whether the signature algorithm has the same encoding inside and outside the signed part.

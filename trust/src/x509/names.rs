@@ -1,6 +1,6 @@
 //! Subject alternative names, and host name matching as in Go's `VerifyHostname`.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use x509_parser::asn1_rs::Tag;
 use x509_parser::extensions::GeneralName;
@@ -93,20 +93,50 @@ pub(super) fn is_domain(name: &str) -> bool {
     name.is_empty() || name.split('.').all(is_label)
 }
 
-/// Checks the parts of a URI that decide which host it names.
+/// Rejects the URIs that Go's `url.Parse` rejects, and those whose host is not a valid domain.
 fn is_uri(uri: &str) -> bool {
     let first_segment = uri.split(['/', '?', '#']).next().unwrap_or_default();
     let has_valid_scheme = first_segment.split_once(':').is_none_or(|(scheme, _)| {
         scheme.starts_with(|it: char| it.is_ascii_alphabetic()) && scheme.chars().all(is_in_scheme)
     });
-    let host = host_and_port(uri);
-    let after_ipv6 = host.rsplit(']').next().unwrap_or_default();
-    let port = after_ipv6.split_once(':').map_or("", |(_, port)| port);
+    let (user, host) = authority(uri);
+    let is_in_user = |it: char| it.is_ascii_alphanumeric() || "-._:~!$&'()*+,;=%@".contains(it);
+    // Go decodes neither the query nor an opaque part, as in `urn:a`.
+    let (rest, fragment) = uri.split_once('#').unwrap_or((uri, ""));
+    let before_query = rest.split('?').next().unwrap_or_default();
+    let is_opaque = first_segment
+        .split_once(':')
+        .is_some_and(|(_, rest)| !rest.is_empty());
     has_valid_scheme
         && !uri.contains(|it: char| it.is_ascii_control())
+        && user.chars().all(is_in_user)
         && is_domain(host)
-        && !after_ipv6.contains(['%', '\\', '^', '`', '{', '|', '}'])
-        && port.bytes().all(|byte| byte.is_ascii_digit())
+        && is_host_and_port(host)
+        && (is_opaque || has_valid_escapes(before_query))
+        && has_valid_escapes(fragment)
+}
+
+fn is_host_and_port(text: &str) -> bool {
+    let (host, port) = match text.rsplit_once(':') {
+        Some(parts) if !text.ends_with(']') => parts,
+        _ => (text, ""),
+    };
+    let is_name = |name: &str| !name.contains([':', '[', '%', '\\', '^', '`', '{', '|', '}']);
+    let is_ipv6 = |address: &str| address.parse::<Ipv6Addr>().is_ok();
+    let is_host = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(literal) => match literal.split_once("%25") {
+            Some((address, zone)) => is_ipv6(address) && !zone.is_empty() && is_name(zone),
+            None => is_ipv6(literal),
+        },
+        None => is_name(host),
+    };
+    is_host && port.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns whether two hexadecimal digits follow every `%`.
+fn has_valid_escapes(text: &str) -> bool {
+    let mut escapes = text.split('%').skip(1);
+    escapes.all(|rest| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2)
 }
 
 fn is_in_scheme(character: char) -> bool {
@@ -115,8 +145,13 @@ fn is_in_scheme(character: char) -> bool {
 
 /// Returns the authority of a URI without its user information, or an empty string if it has none.
 pub(super) fn host_and_port(uri: &str) -> &str {
+    authority(uri).1
+}
+
+/// Splits the authority of a URI into the user information, and the host with its port.
+fn authority(uri: &str) -> (&str, &str) {
     let rest = uri.trim_start_matches(is_in_scheme).strip_prefix("://");
     let rest = rest.or_else(|| uri.strip_prefix("//")).unwrap_or_default();
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    authority.rsplit('@').next().unwrap_or_default()
+    authority.rsplit_once('@').unwrap_or(("", authority))
 }

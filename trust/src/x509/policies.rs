@@ -55,11 +55,14 @@ pub(super) fn are_satisfied(chain: &[&Certificate<'_>]) -> bool {
     };
     let [mut explicit, mut mapping, mut any] = [u32::MAX; 3];
     let mut level = Level::from([(ANY, vec![ANY])]);
+    let mut has_policies = true;
     for certificate in intermediates.iter().rev() {
         let policies = &certificate.extensions.policies;
         let is_self_issued = certificate.subject() == certificate.issuer();
         level = descend(&level, policies, any > 0 || is_self_issued);
-        if !apply_mappings(&mut level, policies, mapping > 0) {
+        // Go ignores mappings, even invalid ones, from the first certificate without policies on. No policy is valid by then.
+        has_policies &= !policies.asserted.is_empty();
+        if has_policies && !apply_mappings(&mut level, policies, mapping > 0) {
             return false;
         }
         for (left, limit) in [
