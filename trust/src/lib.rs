@@ -7,6 +7,8 @@
 
 mod authorities;
 mod error;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 pub mod pem;
 mod provider;
 #[cfg(test)]

@@ -24,6 +24,7 @@ fn check(cases: &[(&[&str], &str)]) {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn unusual_leaves_that_go_accepts_are_accepted() {
     check(&[
         (&["CA", "LEAF"], ACCEPTED),
@@ -44,6 +45,7 @@ fn unusual_leaves_that_go_accepts_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_trusted_certificate_needs_no_issuer_but_does_not_vouch_for_its_siblings() {
     let chain = Chain::new(&[CA, CA, LEAF]);
     let mut peer = chain.peer();
@@ -57,6 +59,7 @@ fn a_trusted_certificate_needs_no_issuer_but_does_not_vouch_for_its_siblings() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_chain_needs_every_intermediate_in_any_order() {
     let mut peer = Chain::new(&[CA, CA, CA, LEAF]).peer();
     peer.presented[1..].reverse();
@@ -66,6 +69,7 @@ fn a_chain_needs_every_intermediate_in_any_order() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_namesake_of_the_root_is_not_trusted() {
     let (mut peer, other) = (Chain::new(&[CA, LEAF]).peer(), Chain::new(&[CA]));
     let root = std::mem::replace(&mut peer.trusted[0], other.certificate(0));
@@ -75,6 +79,7 @@ fn a_namesake_of_the_root_is_not_trusted() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn only_a_ca_may_sign() {
     check(&[
         (&["basicConstraints=CA:FALSE", "LEAF"], NOT_A_CA),
@@ -90,6 +95,7 @@ fn only_a_ca_may_sign() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn path_lengths_limit_the_intermediates() {
     check(&[
         (&["CA,pathlen:0", "LEAF"], ACCEPTED),
@@ -100,6 +106,7 @@ fn path_lengths_limit_the_intermediates() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn every_certificate_must_be_within_its_validity_period() {
     for (short, reason) in [(0, "CA CN=c0 has"), (1, "CA CN=c1 has"), (2, "expired")] {
         let mut descriptions = [CA, CA, LEAF].map(str::to_owned);
@@ -117,6 +124,7 @@ fn every_certificate_must_be_within_its_validity_period() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn every_certificate_must_allow_the_purpose() {
     for length in [1, 3] {
         for restricted in 0..length {
@@ -136,6 +144,7 @@ fn every_certificate_must_allow_the_purpose() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn malformed_certificates_and_unknown_critical_extensions_are_rejected() {
     check(&[
         (&["CA", "LEAF 1.2.3.4=critical,ASN1:NULL"], CRITICAL),
@@ -161,6 +170,15 @@ fn malformed_certificates_and_unknown_critical_extensions_are_rejected() {
             ],
             "decoded",
         ),
+        // The permitted DNS name "com" in constructed form.
+        (
+            &[
+                "CA nameConstraints=critical,DER:3009a0073005a203636f6d",
+                "LEAF",
+            ],
+            "invalid constraint",
+        ),
+        (&["CA", "LEAF,URI:spiffe://[a]/c"], "invalid name"),
         (&["CA", "LEAF,URI:spiffe://a:b/c"], "invalid name"),
         (&["CA", "LEAF,URI:spiffe://a..b/c"], "invalid name"),
         (&["CA", "LEAF certificatePolicies=1.2.3,1.2.3"], "twice"),
@@ -168,6 +186,7 @@ fn malformed_certificates_and_unknown_critical_extensions_are_rejected() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn encodings_that_openssl_does_not_produce_are_rejected() {
     let chain = Chain::new(&[CA, &format!("{LEAF} 1.2.3=ASN1:NULL 1.2.4=ASN1:NULL")]);
     for (from, to, reason) in [
@@ -197,6 +216,7 @@ fn encodings_that_openssl_does_not_produce_are_rejected() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_key_that_is_not_on_its_curve_is_rejected_even_if_the_chain_does_not_need_it() {
     let mut peer = Chain::new(&[CA, LEAF]).peer();
     let mut der = Chain::new(&[CA]).certificate(0).to_vec();
@@ -207,6 +227,7 @@ fn a_key_that_is_not_on_its_curve_is_rejected_even_if_the_chain_does_not_need_it
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_version_1_certificate_identifies_a_client_but_no_server() {
     let peer = Chain::new(&[CA, CA, "-x509v1 -subj /CN=db.example.com"]).peer();
     assert_eq!(peer.verify(None), Ok(()));
@@ -218,6 +239,7 @@ fn a_version_1_certificate_identifies_a_client_but_no_server() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn host_names_match_as_in_go() {
     let names = "subjectAltName=DNS:*.peers,DNS:DB_1.example,DNS:a*.test,DNS:*,DNS:10.0.0.2,IP:10.0.0.1,IP:::1";
     let peer = Chain::new(&[names]).peer();
@@ -237,6 +259,7 @@ fn host_names_match_as_in_go() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn name_constraints_apply_to_every_alternative_name() {
     for (constraint, more_names, is_allowed) in [
         ("permitted;DNS:example.com", "", true),
@@ -304,6 +327,7 @@ fn name_constraints_apply_to_every_alternative_name() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn an_explicit_policy_must_hold_for_the_whole_chain() {
     const FAILS: &str = "policy constraints";
     let requires = "CA policyConstraints=critical,requireExplicitPolicy:0";
@@ -324,12 +348,17 @@ fn an_explicit_policy_must_hold_for_the_whole_chain() {
             &["CA", inhibits, "LEAF certificatePolicies=anyPolicy"],
             FAILS,
         ),
+        (
+            &["CA", "CA policyMappings=anyPolicy:1.2.2", "LEAF"],
+            ACCEPTED,
+        ),
         (&["CA", later, "LEAF"], ACCEPTED),
         (&["CA", later, "CA", "LEAF"], FAILS),
     ]);
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn the_search_for_a_chain_is_bounded() {
     let mut peer = Chain::new(&[CA, CA, LEAF]).peer();
     let namesake = Chain::new(&[CA, CA]).certificate(1);
@@ -338,6 +367,7 @@ fn the_search_for_a_chain_is_bounded() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn the_last_common_name_is_decoded_from_any_string_type() {
     let chain = Chain::new(&[CA]);
     // The masks select T61String, BMPString and UTF8String.

@@ -59,6 +59,7 @@ fn load(chain: &Chain, text: &str) -> Result<Arc<SingleCertAndKey>, String> {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn every_key_type_of_go_authenticates_both_sides_and_only_with_the_right_key() {
     let small_exponent = format!("{RSA_2048} -pkeyopt rsa_keygen_pubexp:3");
     for key in [
@@ -86,6 +87,7 @@ fn every_key_type_of_go_authenticates_both_sides_and_only_with_the_right_key() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn every_signature_algorithm_of_go_is_verified() {
     let all = ["-sha256", "-sha384", "-sha512"];
     for (key, padding, hashes) in [
@@ -112,6 +114,7 @@ fn every_signature_algorithm_of_go_is_verified() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn signature_algorithms_that_go_rejects_are_rejected_except_on_the_root() {
     let long_salt = "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:40";
     for (key, options) in [
@@ -129,6 +132,7 @@ fn signature_algorithms_that_go_rejects_are_rejected_except_on_the_root() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn unsupported_keys_are_named_in_the_error() {
     for (key, name) in [
         ("-newkey rsa:1016", "key is RSA with 1016 bits"),
@@ -149,6 +153,7 @@ fn unsupported_keys_are_named_in_the_error() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn private_keys_load_in_every_encoding_and_under_any_label() {
     for key in [P256, P384, P521, RSA_1024, RSA_2048] {
         let chain = Chain::new(&[format!("{LEAF} {key}")]);
@@ -178,6 +183,7 @@ fn private_keys_load_in_every_encoding_and_under_any_label() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn an_encrypted_key_is_reported_as_such() {
     let chain = Chain::new(&[LEAF]);
     for format in ["", "-traditional"] {
@@ -189,6 +195,7 @@ fn an_encrypted_key_is_reported_as_such() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn malformed_pem_blocks_are_skipped() {
     let chain = Chain::new(&[CA]);
     let good = chain.read("0.crt");

@@ -1,6 +1,7 @@
-//! Tests with certificates that `openssl` generates. The expected verdicts follow Go's `crypto/x509`.
+//! Tests with certificates that `openssl` or Go generates. The expected verdicts follow Go's `crypto/x509`.
 
 mod chains;
+mod differential;
 mod keys;
 
 use std::process::Command;
@@ -68,7 +69,7 @@ impl Chain {
             .args(arguments.split_whitespace())
             .current_dir(&self.directory)
             .output()
-            .expect("these tests need the openssl program");
+            .expect("this test needs `openssl` on the PATH");
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success(), "openssl {arguments}: {printed}");
         printed
@@ -105,11 +106,14 @@ struct Peer {
 impl Peer {
     /// Verifies the peer as the server `host`, or as a client if there is none.
     fn verify(&self, host: Option<&str>) -> Result<(), String> {
+        self.verify_at(host, UnixTime::now().as_secs())
+    }
+
+    /// Like [`Peer::verify`], with the current time in Unix seconds.
+    fn verify_at(&self, host: Option<&str>, now: u64) -> Result<(), String> {
         let roots = Authorities::of(self.trusted.clone()).map_err(|error| describe(&error))?;
         let (leaf, others) = self.presented.split_first().unwrap();
-        let now = UnixTime::now()
-            .as_secs()
-            .strict_add_signed(self.days_from_now * 86_400);
+        let now = now.strict_add_signed(self.days_from_now * 86_400);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
         let provider = Arc::new(provider());
         let verified = match host.map(|host| ServerName::try_from(host).unwrap()) {

@@ -1,20 +1,20 @@
 //! Strict DER. x509-parser also accepts some BER, and ignores the class of many tags.
 
 // The first bytes of elements.
-pub(super) const BOOLEAN: u8 = 0x01;
-pub(super) const INTEGER: u8 = 0x02;
-pub(super) const BIT_STRING: u8 = 0x03;
-pub(super) const OCTET_STRING: u8 = 0x04;
-pub(super) const NULL: u8 = 0x05;
-pub(super) const OID: u8 = 0x06;
-pub(super) const SEQUENCE: u8 = 0x30;
-pub(super) const SET: u8 = 0x31;
+pub(crate) const BOOLEAN: u8 = 0x01;
+pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const BIT_STRING: u8 = 0x03;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const NULL: u8 = 0x05;
+pub(crate) const OID: u8 = 0x06;
+pub(crate) const SEQUENCE: u8 = 0x30;
+pub(crate) const SET: u8 = 0x31;
 
 /// An element's first byte and its contents.
-pub(super) type Element<'a> = (u8, &'a [u8]);
+pub(crate) type Element<'a> = (u8, &'a [u8]);
 
 /// Removes the first element from `der`. Its tag must be one byte, and its length definite and minimally encoded.
-pub(super) fn next<'a>(der: &mut &'a [u8]) -> Option<Element<'a>> {
+pub(crate) fn next<'a>(der: &mut &'a [u8]) -> Option<Element<'a>> {
     let (&[tag, first], rest) = der.split_first_chunk()?;
     if tag & 0x1f == 0x1f {
         return None;
@@ -35,7 +35,7 @@ pub(super) fn next<'a>(der: &mut &'a [u8]) -> Option<Element<'a>> {
 }
 
 /// Splits `der` into its elements.
-pub(super) fn elements(mut der: &[u8]) -> Option<Vec<Element<'_>>> {
+pub(crate) fn elements(mut der: &[u8]) -> Option<Vec<Element<'_>>> {
     let mut elements = Vec::new();
     while !der.is_empty() {
         elements.push(next(&mut der)?);
@@ -44,6 +44,6 @@ pub(super) fn elements(mut der: &[u8]) -> Option<Vec<Element<'_>>> {
 }
 
 /// Returns the elements of the sequence that starts `der`.
-pub(super) fn fields(mut der: &[u8]) -> Option<Vec<Element<'_>>> {
+pub(crate) fn fields(mut der: &[u8]) -> Option<Vec<Element<'_>>> {
     elements(next(&mut der)?.1)
 }

@@ -6,7 +6,7 @@
 //! encodings that Go rejects, and the crypto provider verifies the signatures.
 
 mod certificate;
-mod der;
+pub(crate) mod der;
 mod grammar;
 mod key;
 mod name_constraints;
