@@ -1,0 +1,32 @@
+"""Reports breaking changes between two source directories. Griffe's command line only compares Git references.
+
+Griffe compares names, parameters, defaults and base classes. It does not compare type annotations.
+"""
+
+import sys
+
+import griffe
+
+
+class IgnoreInitializers(griffe.Extension):
+    """Hides the right side of `self.name = ...`, which Griffe would compare as if it were a public constant."""
+
+    def on_attribute_instance(self, *, attr: griffe.Attribute, **_: object) -> None:
+        if attr.labels == {"instance-attribute"}:
+            attr.value = None
+
+
+def main() -> int:
+    extensions = griffe.load_extensions(IgnoreInitializers)
+    old, new = (
+        griffe.load("baton", search_paths=[path], extensions=extensions, allow_inspection=False, resolve_aliases=True)
+        for path in sys.argv[1:]
+    )
+    breakages = list(griffe.find_breaking_changes(old, new))
+    for breakage in breakages:
+        print(breakage.explain(), file=sys.stderr)
+    return 1 if breakages else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
