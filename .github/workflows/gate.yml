@@ -1,0 +1,13 @@
+name: Gate
+
+on: [push, pull_request]
+
+permissions:
+  contents: read
+
+jobs:
+  gate:
+    uses: ./.github/workflows/run-script.yml
+    with:
+      script: .ci/run
+      timeout-minutes: 90

@@ -1,0 +1,51 @@
+# Provides the toolchains and runs a script from .ci, which installs everything else.
+name: Run a CI script
+
+on:
+  workflow_call:
+    inputs:
+      script:
+        type: string
+        required: true
+      timeout-minutes:
+        type: number
+        required: true
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    container:
+      # The scripts use Debian 12's package names, and some tests expect its etcd 3.4.23.
+      image: rust:1.95-bookworm
+      # Fault injection needs namespaces, mounts and cgroups. The init process reaps the orphans of killed processes.
+      options: --privileged --init --cgroupns=host --shm-size=8g
+    env:
+      CI: "true"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # The API checks and upgrade tests build earlier releases.
+          persist-credentials: false
+      # The checkout belongs to the runner's user, but the container runs as root.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup component add clippy rustfmt
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 17
+      - run: ${{ inputs.script }}
+        # A timeout of the job would skip the upload.
+        timeout-minutes: ${{ inputs.timeout-minutes }}
+      - if: failure()
+        uses: actions/upload-artifact@v5
+        with:
+          name: test-logs
+          path: target/test-logs
+          if-no-files-found: ignore
