@@ -76,6 +76,9 @@ pub use baton::v1;
 /// Descriptors of all client-facing services, as an encoded `google.protobuf.FileDescriptorSet`.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
+/// Descriptors of the Raft log entries, in the same encoding as [`DESCRIPTORS`].
+pub const LOG_DESCRIPTORS: &[u8] = include_bytes!("generated/log_descriptors.bin");
+
 /// Routes of the HTTP gateway, as pairs of HTTP path and gRPC method path.
 pub const HTTP_PATHS: &[(&str, &str)] = include!("generated/http.rs");
 

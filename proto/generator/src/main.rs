@@ -73,6 +73,10 @@ fn generate(proto: &Path, out: &Path) -> Result<(), Box<dyn Error>> {
         public.encode_file_descriptor_set(),
     )?;
 
+    let mut log = protox::Compiler::new([proto])?;
+    log.include_imports(true).open_file("log.proto")?;
+    fs::write(out.join("log_descriptors.bin"), log.encode_file_descriptor_set())?;
+
     let descriptors = protox::compile(PUBLIC.into_iter().chain(["peer.proto"]), [proto])?;
     fs::write(out.join("rpcs.rs"), rpcs(&descriptors))?;
     fs::write(out.join("http.rs"), http(&descriptors)?)?;

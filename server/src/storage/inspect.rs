@@ -5,11 +5,13 @@ use std::fs;
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use baton_proto::log;
 use baton_state_machine::Table;
 use bytes::Bytes;
 use prost::Message;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 use serde_json::{Value, json};
 
 use super::data_dir::read_identity;
@@ -79,7 +81,7 @@ fn entry(entry: &LogEntry) -> Value {
     let content = match &entry.payload {
         Payload::Blank => json!("blank"),
         Payload::Command(bytes) => match log::Command::decode(bytes.clone()) {
-            Ok(command) => json!({ "command": command }),
+            Ok(command) => json!({ "command": reflect(&command) }),
             Err(error) => json!({ "error": error.to_string() }),
         },
         Payload::Membership(bytes) => match log::Membership::decode(bytes.clone()) {
@@ -93,6 +95,20 @@ fn entry(entry: &LogEntry) -> Value {
         "bytes": entry.payload.len(),
         "content": content,
     })
+}
+
+/// Converts a command for the proto3 JSON mapping. Reflection saves the server from compiling the generated serde code.
+fn reflect(command: &log::Command) -> DynamicMessage {
+    static COMMAND: LazyLock<MessageDescriptor> = LazyLock::new(|| {
+        let pool = DescriptorPool::decode(baton_proto::LOG_DESCRIPTORS).expect("valid descriptors");
+        pool.get_message_by_name("baton.log.v1.Command")
+            .expect("log.proto defines Command")
+    });
+    let mut message = DynamicMessage::new(COMMAND.clone());
+    message
+        .transcode_from(command)
+        .expect("the descriptor matches the generated type");
+    message
 }
 
 fn membership_json(membership: &log::Membership) -> Value {
@@ -186,6 +202,23 @@ impl Drop for TempDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
             tracing::warn!(%error, path = %self.0.display(), "cannot remove a temporary copy");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reflection_gives_the_json_of_the_generated_code() {
+        for expected in [
+            json!({ "put": { "key": "aw==", "lease": "-7", "prevKv": true }, "level": 13 }),
+            json!({ "alarm": { "action": "ACTIVATE", "memberID": "1", "alarm": "NOSPACE" } }),
+        ] {
+            let command: log::Command = serde_json::from_value(expected.clone()).unwrap();
+            assert_eq!(json!(command), expected);
+            assert_eq!(json!(reflect(&command)), expected);
         }
     }
 }
