@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Member, Program};
-use baton_test_cluster::skip;
+use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::programs::{baton, etcd};
 use chaos_tests::check::{self, watch};
 use chaos_tests::client::{Client, Dial, tcp};
 use chaos_tests::history::{Answer, History, MemberEvent, MemberStep, Outcome, Record, Recorder};
@@ -22,21 +22,25 @@ use chaos_tests::workload::{self, Context, final_reads};
 const DURATIONS: [u64; 3] = [8, 16, 32];
 
 /// Returns the etcd release whose bugs are known.
-fn etcd() -> Option<Program> {
-    let etcd = Program::installed_etcd().filter(|etcd| {
-        let version = Command::new(etcd.path()).arg("--version").output();
-        version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("3.4.23"))
-    });
-    if etcd.is_none() {
-        skip("etcd 3.4.23 is not installed");
-    }
+fn old_etcd() -> Program {
+    let etcd = etcd();
+    let version = Command::new(etcd.path()).arg("--version").output();
+    let version = String::from_utf8(version.expect("etcd runs").stdout).expect("text");
+    assert!(
+        version.contains("3.4.23"),
+        "this test needs etcd 3.4.23, but found {version}"
+    );
     etcd
 }
 
 /// Runs `workloads`, each with its number of clients, on three members and returns the history.
 async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)]) -> History {
     let cluster = Cluster::start(program, 3).await.expect("a cluster");
-    let addresses: Vec<String> = cluster.members.iter().map(Member::address).collect();
+    let addresses: Vec<String> = cluster
+        .members
+        .iter()
+        .map(|member| member.address())
+        .collect();
     let dial = Dial::new(move |member, _| {
         let index = usize::try_from(member - 1).expect("a member");
         tcp(addresses[index].clone())
@@ -116,6 +120,7 @@ fn violations(judgement: &Judgement) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "stress"]
 async fn watches_of_baton_keep_the_promise_under_maintenance_and_overload() {
     let load = [
         (Workload::Watch, 8),
@@ -129,7 +134,7 @@ async fn watches_of_baton_keep_the_promise_under_maintenance_and_overload() {
         "progress notifications",
     ];
     for seconds in DURATIONS {
-        let history = history(&Program::built_baton(), seconds, &load).await;
+        let history = history(&baton(), seconds, &load).await;
         let judgement = watch::judge(&history, false);
         eprintln!("{:#?}", judgement.facts);
         assert_eq!(violations(&judgement), [""; 0]);
@@ -143,8 +148,9 @@ async fn watches_of_baton_keep_the_promise_under_maintenance_and_overload() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd 3.4.23"]
 async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
-    let Some(etcd) = etcd() else { return };
+    let etcd = old_etcd();
     let plain = history(&etcd, 5, &[(Workload::Watch, 6)]).await;
     let plain = watch::judge(&plain, false);
     eprintln!("{:#?}", plain.facts);
@@ -175,6 +181,7 @@ async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn the_coordination_checkers_find_only_known_bugs_in_etcd() {
     use Workload::{Barrier, Election, Lease, Lock, Queue};
     const KNOWN: [&str; 6] = [
@@ -188,9 +195,7 @@ async fn the_coordination_checkers_find_only_known_bugs_in_etcd() {
         // An election observer skips leaders.
         "the observer missed",
     ];
-    let Some(etcd) = Program::installed_etcd() else {
-        return skip("etcd is not installed");
-    };
+    let etcd = etcd();
     let load = [
         (Lease, 4),
         (Lock, 6),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Program};
-use baton_test_cluster::skip;
+use baton_test_cluster::process::Cluster;
+use baton_test_cluster::programs::etcd;
 use chaos_tests::check::{effects, response_match};
 use chaos_tests::client::{Client, Dial, tcp};
 use chaos_tests::history::{Outcome, Recorder, Request};
@@ -55,11 +55,9 @@ fn refusal(refusal: Refusal) -> &'static str {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn an_installed_etcd_answers_as_the_model_says() {
-    let Some(etcd) = Program::installed_etcd() else {
-        skip("etcd is not installed");
-        return;
-    };
+    let etcd = etcd();
     let requests = from_environment("BATON_MODEL_REQUESTS", REQUESTS);
     let seed = from_environment("BATON_MODEL_SEED", 1);
     let cluster = Cluster::start(&etcd, 1).await.expect("a cluster");

@@ -1,5 +1,4 @@
-//! Tests of the sandbox, network, disks and nemesis for real processes, each in its own sandbox. A test is skipped if the host
-//! cannot create namespaces or lacks a tool.
+//! Tests of the sandbox, network, disks and nemesis for real processes, each in its own sandbox.
 
 use std::io::Read;
 use std::path::Path;
@@ -7,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::baton;
 use chaos_tests::check;
 use chaos_tests::history::{FaultStep, History, Phase, Record, Recorder};
 use chaos_tests::plan::{DiskKind, Fault, FileKind, Plan, PlannedFault, Server, Target};
@@ -37,12 +36,6 @@ const PATIENT: Burst = Burst {
     ..PING
 };
 
-/// Reports a feature that the kernel lacks. Unlike a missing tool, CI cannot install it, so this is never a failure.
-#[allow(clippy::print_stderr, reason = "the test says what it leaves out")]
-fn unsupported(ability: &str, reason: &str) {
-    eprintln!("SKIPPED {ability}, which this kernel does not support: {reason}");
-}
-
 /// Runs `body` in a sandbox, by executing this test binary there with only `test` selected.
 fn in_sandbox<F: Future<Output = ()>>(
     test: &str,
@@ -51,8 +44,7 @@ fn in_sandbox<F: Future<Output = ()>>(
 ) {
     let lacking = needed.iter().find_map(|name| program(name).err());
     if let Some(reason) = lacking.or_else(sandbox::missing) {
-        skip(reason);
-        return;
+        panic!("this test cannot run: {reason}");
     }
     if host::in_sandbox() {
         let sandbox = sandbox::enter().unwrap();
@@ -61,16 +53,28 @@ fn in_sandbox<F: Future<Output = ()>>(
         runtime.block_on(body(sandbox));
         return;
     }
-    let mut inside = sandbox::command().unwrap();
+    run_test_with(&mut sandbox::command().unwrap(), test);
+}
+
+/// Runs one test of this binary through the command `inside`.
+fn run_test_with(inside: &mut Command, test: &str) {
     let this = std::env::current_exe().unwrap();
-    let status = inside
+    let output = inside
         .arg(this)
-        .args(["--exact", test, "--nocapture"])
-        .status();
-    assert!(status.unwrap().success(), "{test} failed in its box");
+        .args(["--exact", test, "--include-ignored"])
+        .stderr(Stdio::inherit())
+        .output()
+        .unwrap();
+    // A misspelled name would run no test, and succeed.
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && report.contains(" 1 passed;"),
+        "{test} failed in its sandbox: {report}"
+    );
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_cut_holds_both_ways_and_heals() {
     let test = "a_cut_holds_both_ways_and_heals";
     in_sandbox(test, &["ip", "nft"], |_| async {
@@ -98,12 +102,11 @@ fn a_cut_holds_both_ways_and_heals() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn delayed_packets_come_late_and_out_of_order() {
     let test = "delayed_packets_come_late_and_out_of_order";
     in_sandbox(test, &["ip", "iptables"], |sandbox| async move {
-        if let Some(reason) = probe::missing(sandbox, "delays").await {
-            return unsupported("delays", &reason);
-        }
+        assert_eq!(probe::missing(sandbox, "delays").await, None);
         net::build(2).await.unwrap();
         let (delay, jitter) = (Duration::from_millis(60), Duration::from_millis(40));
         let rng = seed::stream(1, "delays");
@@ -147,6 +150,7 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_power_cut_loses_what_was_not_synced_and_nothing_else() {
     let test = "a_power_cut_loses_what_was_not_synced_and_nothing_else";
     in_sandbox(test, &["xfs_io"], |sandbox| async move {
@@ -154,21 +158,18 @@ fn a_power_cut_loses_what_was_not_synced_and_nothing_else() {
             (DiskKind::Ext4, "power cuts on ext4"),
             (DiskKind::Xfs, "power cuts on XFS"),
         ] {
-            if let Some(reason) = disk::missing(sandbox, kind) {
-                skip(format!("{kind:?}: {reason}"));
-            } else if let Some(reason) = probe::missing(sandbox, ability).await {
-                unsupported(ability, &reason);
-            } else {
-                a_power_cut_on(kind).await;
-            }
+            assert_eq!(disk::missing(sandbox, kind), None);
+            assert_eq!(probe::missing(sandbox, ability).await, None);
+            a_power_cut_on(kind).await;
         }
     });
 }
 
 #[test]
+#[ignore = "needs root"]
 fn everything_in_a_box_ends_with_it_even_if_it_is_killed() {
     if let Some(reason) = sandbox::missing() {
-        return skip(reason);
+        panic!("this test cannot run: {reason}");
     }
     let mut inside = sandbox::command().unwrap();
     let script = "sleep 1000 & setsid sleep 1000 & echo started; wait";
@@ -184,6 +185,7 @@ fn everything_in_a_box_ends_with_it_even_if_it_is_killed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn nothing_in_a_box_reaches_the_network_outside() {
     let test = "nothing_in_a_box_reaches_the_network_outside";
     let port = std::env::var("CHAOS_TEST_PORT");
@@ -191,29 +193,16 @@ fn nothing_in_a_box_reaches_the_network_outside() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         if let Some(reason) = sandbox::missing() {
-            return skip(reason);
+            panic!("this test cannot run: {reason}");
         }
         let mut inside: Command = sandbox::command().unwrap();
-        inside.arg(std::env::current_exe().unwrap());
-        inside.args(["--exact", test]);
         inside.env("CHAOS_TEST_PORT", port.to_string());
-        assert!(inside.status().unwrap().success());
+        run_test_with(&mut inside, test);
         return;
     };
     sandbox::enter().unwrap();
     let reached = std::net::TcpStream::connect(format!("127.0.0.1:{port}"));
     assert!(reached.is_err());
-}
-
-/// Returns `batond` of the same build, or else an installed server.
-fn find_server() -> Result<std::path::PathBuf, String> {
-    let this = std::env::current_exe().unwrap_or_default();
-    let built = this.parent().and_then(Path::parent);
-    let built = built.map(|directory| directory.join("batond"));
-    match built.filter(|server| server.is_file()) {
-        Some(server) => Ok(server),
-        None => program("batond").or_else(|_| program("etcd")),
-    }
 }
 
 fn empty_plan(name: &str, members: u64, disk: DiskKind) -> Plan {
@@ -242,7 +231,10 @@ struct Fixture {
 impl Fixture {
     async fn build(sandbox: Sandbox, members: u64, disk: DiskKind) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let (plan, server) = (empty_plan("stage", members, disk), find_server().unwrap());
+        let (plan, server) = (
+            empty_plan("stage", members, disk),
+            baton().path().to_owned(),
+        );
         let recorder = Recorder::begin();
         let cluster = Cluster::provision(sandbox, &plan, &server, home.path(), &recorder);
         let mut cluster = cluster.await.unwrap();
@@ -274,11 +266,9 @@ impl Fixture {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_fault_on_a_member_that_ended_by_itself_does_not_hide_that() {
     let test = "a_fault_on_a_member_that_ended_by_itself_does_not_hide_that";
-    if let Err(reason) = find_server() {
-        return skip(reason);
-    }
     in_sandbox(test, &["ip", "nft", "nsenter"], |sandbox| async move {
         let fixture = Fixture::build(sandbox, 1, DiskKind::Directory).await;
         let node = fixture.nemesis.cluster.nodes[0].clone();
@@ -293,11 +283,9 @@ fn a_fault_on_a_member_that_ended_by_itself_does_not_hide_that() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_cut_heals_in_good_order_while_a_damaged_member_is_kept_from_the_others() {
     let test = "a_cut_heals_in_good_order_while_a_damaged_member_is_kept_from_the_others";
-    if let Err(reason) = find_server() {
-        return skip(reason);
-    }
     in_sandbox(test, &["ip", "nft", "nsenter"], |sandbox| async move {
         let fixture = Fixture::build(sandbox, 3, DiskKind::Directory).await;
         let target = Target::Member(1);
@@ -355,17 +343,13 @@ async fn a_power_cut_by_a_fault_on(sandbox: Sandbox, kind: DiskKind) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_power_cut_takes_back_a_new_name_that_was_not_synced() {
     let test = "a_power_cut_takes_back_a_new_name_that_was_not_synced";
-    if let Err(reason) = find_server() {
-        return skip(reason);
-    }
     in_sandbox(test, &["ip", "nsenter", "xfs_io"], |sandbox| async move {
         for kind in [DiskKind::Ext4, DiskKind::Xfs] {
-            match disk::missing(sandbox, kind) {
-                None => a_power_cut_by_a_fault_on(sandbox, kind).await,
-                Some(reason) => skip(format!("{kind:?}: {reason}")),
-            }
+            assert_eq!(disk::missing(sandbox, kind), None);
+            a_power_cut_by_a_fault_on(sandbox, kind).await;
         }
     });
 }

@@ -1,7 +1,5 @@
 //! Disaster recovery by `snapshot restore` and by `--force-new-cluster`: what survives, and what must not repeat.
 
-mod support;
-
 use baton_client::Put;
 use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest};
 use baton_proto::log::StoredLease;
@@ -16,7 +14,8 @@ use baton_proto::v1::{
 use baton_snapshot::{Database, bucket};
 use baton_test_cluster::process::{Cluster, Member, poll_again};
 use prost::Message;
-use support::{LIMIT, Tool, baton, lenient, restore, save, single, stop};
+
+use crate::support::{LIMIT, Tool, baton, lenient, restore, save, single, stop};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
 

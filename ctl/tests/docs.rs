@@ -3,15 +3,13 @@
 //! Each page gets its own network and PID namespaces. Its ports are therefore free, `10.0.0.1` to `10.0.0.9` are local
 //! addresses, no other host is reachable, and no process outlives the page. Line numbers in failures refer to the page.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use support::{LIMIT, baton, etcd};
+use crate::support::{LIMIT, baton};
 use tempfile::TempDir;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -113,22 +111,20 @@ fn run_isolated(script: &str) -> Output {
 }
 
 #[test]
+#[ignore = "needs etcd, curl, jq, openssl and namespaces"]
 fn the_shell_blocks_of_every_page_succeed() {
     let probe = run_isolated(&script(""));
-    if !probe.status.success() {
-        let why = String::from_utf8_lossy(&probe.stderr);
-        baton_test_cluster::skip(format!("cannot create a network namespace: {why}"));
-        return;
-    }
+    let why = String::from_utf8_lossy(&probe.stderr);
+    assert!(
+        probe.status.success(),
+        "cannot create a network namespace: {why}"
+    );
     let (pages, next) = (pages(), AtomicUsize::new(0));
     std::thread::scope(|scope| {
         for _ in 0..CONCURRENCY {
             scope.spawn(|| {
                 while let Some(page) = pages.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let text = fs::read_to_string(page).expect("it can be read");
-                    if text.contains("\netcd ") && etcd().is_none() {
-                        continue;
-                    }
                     let output = run_isolated(&script(&text));
                     assert!(
                         output.status.success(),

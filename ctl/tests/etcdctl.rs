@@ -3,11 +3,10 @@
 //! Each script runs twice, on two empty servers with the same addresses, so that IDs and revisions match. Standard output,
 //! standard error and the exit code must be identical. [`INTENDED`] lists the deliberate differences and their reasons.
 
-mod support;
-
 use baton_test_cluster::dns::Dns;
 use baton_test_cluster::process::{Cluster, Program};
-use support::{LONG_TIMEOUT, Lines, Output, Server, Tool, baton};
+
+use crate::support::{LONG_TIMEOUT, Lines, Output, Server, Tool, baton};
 
 /// Script lines for which `batonctl` deliberately differs from Debian's etcdctl 3.4, each with the reason.
 const INTENDED: &[(&str, &str)] = &[
@@ -76,9 +75,7 @@ fn is_intended(line: &str) -> bool {
 
 /// Runs the script with both tools, each on a server that begins empty.
 async fn compare(program: &Program, script: Lines<'_>) {
-    let Some(etcdctl) = Tool::etcdctl() else {
-        return;
-    };
+    let etcdctl = Tool::etcdctl();
     let program = program.clone().flag("--bcrypt-cost=4");
     let mut cluster = Cluster::new(&program, 1).expect("a directory");
     let mut transcripts = Vec::new();
@@ -104,16 +101,16 @@ macro_rules! agree {
     ($($claim:ident: $script:expr;)*) => {
         mod on_baton {
             $(#[tokio::test]
+            #[ignore = "needs etcdctl"]
             async fn $claim() {
                 super::compare(&super::baton(), $script).await;
             })*
         }
         mod on_etcd {
             $(#[tokio::test]
+            #[ignore = "needs etcdctl"]
             async fn $claim() {
-                if let Some(etcd) = crate::support::etcd() {
-                    super::compare(&etcd, $script).await;
-                }
+                super::compare(&crate::support::etcd(), $script).await;
             })*
         }
     };
@@ -482,6 +479,7 @@ async fn a_flag_that_is_also_set_in_the_environment_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn check_datascale_reports_memory_use_and_deletes_its_keys() {
     let server = Server::start().await;
     let check = &format!("{LONG_TIMEOUT} check datascale --prefix=p/ --auto-compact");

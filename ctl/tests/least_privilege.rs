@@ -1,14 +1,13 @@
 //! `role grant-recipe` gives a role full use of one recipe, and nothing else.
 
-mod support;
-
 use std::time::Duration;
 
 use baton_client::{Client, Credentials, Delete, Get, Options, Put, Refusal};
 use baton_recipes::{Config, Error, Group, Instance, Schedule, Service, Session};
 use rustix::process::Signal;
-use support::background::Background;
-use support::{Output, Server, Tool};
+
+use crate::support::background::Background;
+use crate::support::{Output, Server, Tool};
 
 /// For each kind of recipe, commands that succeed in this order on a recipe called `NAME`.
 #[rustfmt::skip]

@@ -1,11 +1,10 @@
 //! End-to-end tests of `batonctl lock` and `batonctl elect`: signals, exit codes, lost connections and process supervision.
 
-mod support;
-
 use rustix::process::{Pid, Signal};
-use support::background::{Background, is_running, only_child, signal_group, wait_for_exit};
-use support::proxy::Proxy;
-use support::{SHORT_TTL, Server, Tool, WARNING_TTL};
+
+use crate::support::background::{Background, is_running, only_child, signal_group, wait_for_exit};
+use crate::support::{SHORT_TTL, Server, Tool, WARNING_TTL};
+use crate::support::{heal, partition};
 
 /// Writes its PID to the file `first` and to standard output, ignores SIGTERM and never exits.
 const IGNORE_SIGTERM: &str = "trap '' TERM; echo $$ > first; echo $$; while :; do sleep 0.05; done";
@@ -283,6 +282,7 @@ async fn killing_batonctl_kills_the_command_before_the_next_holder_runs() {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn stopping_a_foreground_command_stops_its_descendants_before_the_next_holder_runs() {
     let server = Server::start().await;
     // The second child is an orphan, whose parent has exited.
@@ -323,8 +323,8 @@ async fn killing_the_supervisor_kills_the_command() {
 #[tokio::test]
 async fn a_partition_kills_the_command_even_if_the_supervisor_is_stopped_and_its_socket_is_full() {
     let server = Server::start().await;
-    let proxy = Proxy::start(server.address.clone()).await;
-    let (holder, command) = server.stubborn_holder_at(&proxy.address, SHORT_TTL).await;
+    let proxy = server.cluster.members[0].proxy();
+    let (holder, command) = server.stubborn_holder_at(&proxy.address(), SHORT_TTL).await;
     rustix::process::kill_process(holder.supervisor(), Signal::STOP).expect("a running process");
     // Fill the supervisor's socket, which holds fewer than 300 frames. A signal takes one frame, like a renewal.
     for _ in 0..100 {
@@ -333,7 +333,7 @@ async fn a_partition_kills_the_command_even_if_the_supervisor_is_stopped_and_its
         }
         holder.wait_until_sleeping().await;
     }
-    proxy.partition();
+    partition(&proxy);
     let mut next = server.lock(&[], CHECK_OVERLAP);
     assert_eq!(next.line().await, "ALONE");
     wait_for_exit(command).await;
@@ -390,9 +390,11 @@ async fn a_fenced_write_fails_after_the_whole_process_tree_was_suspended() {
 #[tokio::test]
 async fn a_partition_kills_the_command_before_the_next_holder_runs() {
     let server = Server::start().await;
-    let proxy = Proxy::start(server.address.clone()).await;
-    let (holder, command) = server.stubborn_holder_at(&proxy.address, WARNING_TTL).await;
-    proxy.partition();
+    let proxy = server.cluster.members[0].proxy();
+    let (holder, command) = server
+        .stubborn_holder_at(&proxy.address(), WARNING_TTL)
+        .await;
+    partition(&proxy);
     let mut next = server.lock(&[], CHECK_OVERLAP);
     assert_eq!(next.line().await, "ALONE");
     wait_for_exit(command).await;
@@ -409,7 +411,7 @@ async fn a_partition_kills_the_command_before_the_next_holder_runs() {
 #[tokio::test]
 async fn a_partition_kills_the_command_even_if_standard_error_blocks() {
     let server = Server::start().await;
-    let proxy = Proxy::start(server.address.clone()).await;
+    let proxy = server.cluster.members[0].proxy();
     // 65536 bytes fill the pipe.
     let script = format!(
         "cd {} && mkfifo full && exec 3<>full && head -c 65536 /dev/zero >&3 && \
@@ -417,9 +419,9 @@ async fn a_partition_kills_the_command_even_if_standard_error_blocks() {
         server.cluster.directory().display()
     );
     let mut holder =
-        Background::start_program("sh", &proxy.address, &["-c", &script, IGNORE_SIGTERM]);
+        Background::start_program("sh", &proxy.address(), &["-c", &script, IGNORE_SIGTERM]);
     let command = holder.read_pid().await;
-    proxy.partition();
+    partition(&proxy);
     let mut next = server.lock(&[], CHECK_OVERLAP);
     assert_eq!(next.line().await, "ALONE");
     wait_for_exit(command).await;
@@ -428,12 +430,12 @@ async fn a_partition_kills_the_command_even_if_standard_error_blocks() {
 #[tokio::test]
 async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
     let server = Server::start().await;
-    let proxy = Proxy::start(server.address.clone()).await;
+    let proxy = server.cluster.members[0].proxy();
     let mut holder = server.lock(&[], "echo ready; sleep 600");
     assert_eq!(holder.line().await, "ready");
-    let waiting = server.lock_at(&proxy.address, &[WARNING_TTL], "echo never");
+    let waiting = server.lock_at(&proxy.address(), &[WARNING_TTL], "echo never");
     waiting.wait_for_stderr("waiting for the lock").await;
-    proxy.partition();
+    partition(&proxy);
     let stderr = waiting.exits_with(75).await;
     for text in [
         "lease renewal is overdue; the wait queue position for the lock \"name\"",
@@ -446,12 +448,12 @@ async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
 #[tokio::test]
 async fn a_repeating_candidate_leads_again_after_a_long_partition() {
     let server = Server::start().await;
-    let proxy = Proxy::start(server.address.clone()).await;
+    let proxy = server.cluster.members[0].proxy();
     let line = format!("elect name me {SHORT_TTL} --repeat --dial-timeout=3s --command-timeout=3s");
     let script = "echo leads; exec sleep 600";
-    let mut candidate = Background::with_script(&proxy.address, &line, script);
+    let mut candidate = Background::with_script(&proxy.address(), &line, script);
     assert_eq!(candidate.line().await, "leads");
-    proxy.partition();
+    partition(&proxy);
     candidate
         .wait_for_stderr("the command was stopped; campaigning again")
         .await;
@@ -459,7 +461,7 @@ async fn a_repeating_candidate_leads_again_after_a_long_partition() {
     candidate
         .wait_for_stderr("no endpoint could be reached")
         .await;
-    proxy.heal();
+    heal(&proxy);
     assert_eq!(candidate.line().await, "leads");
 }
 
@@ -475,11 +477,11 @@ async fn a_holder_that_cannot_print_its_key_releases_the_lock() {
 #[tokio::test]
 async fn an_unconfirmed_release_times_out_and_prints_the_manual_command() {
     let server = Server::start().await;
-    let proxy = Proxy::start(server.address.clone()).await;
+    let proxy = server.cluster.members[0].proxy();
     let flags = ["--ttl=1h", "--command-timeout=3s"];
-    let mut holder = server.lock_at(&proxy.address, &flags, "echo ready; exec sleep 600");
+    let mut holder = server.lock_at(&proxy.address(), &flags, "echo ready; exec sleep 600");
     assert_eq!(holder.line().await, "ready");
-    proxy.partition();
+    partition(&proxy);
     holder.signal(Signal::TERM);
     let stderr = holder.exits_with(143).await;
     let token = server.ctl("lock list -w json").await.out;
@@ -752,11 +754,10 @@ async fn a_lock_without_a_command_is_held_until_a_signal_as_in_etcdctl() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_and_batonctl_wait_for_each_other() {
     let server = Server::start().await;
-    let Some(etcdctl) = Tool::etcdctl() else {
-        return;
-    };
+    let etcdctl = Tool::etcdctl();
     let mut holder = server.lock(
         &[],
         "echo ready; until test -e go; do sleep 0.05; done; echo first >> order",
@@ -773,7 +774,7 @@ async fn etcdctl_and_batonctl_wait_for_each_other() {
             baton_test_cluster::process::poll_again().await;
         }
     };
-    tokio::time::timeout(support::LIMIT, enqueued)
+    tokio::time::timeout(crate::support::LIMIT, enqueued)
         .await
         .expect("etcdctl waits");
     let last = server.lock(&[], "echo last >> order");

@@ -1,10 +1,9 @@
 //! `batonctl member replace`: replacing a cluster member with one command.
 
-mod support;
-
 use baton_test_cluster::process::{Cluster, poll_again};
-use support::background::Background;
-use support::{LONG_TIMEOUT, Output, Tool, baton, lenient, lose_disk};
+
+use crate::support::background::Background;
+use crate::support::{LONG_TIMEOUT, Output, Tool, baton, lenient, lose_disk};
 
 async fn batonctl(address: &str, line: &str) -> Output {
     let line = format!("{LONG_TIMEOUT} {line}");

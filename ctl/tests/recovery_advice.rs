@@ -1,14 +1,13 @@
 //! Follows the recovery steps that `batond` prints when it refuses to start or exits on an error.
 
-mod support;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use baton_test_cluster::process::{Cluster, Member, poll_again};
-use support::background::Background;
-use support::{
+
+use crate::support::background::Background;
+use crate::support::{
     LIMIT, LONG_TIMEOUT, Output, Tool, baton, etcd, lenient, lose_disk, restore, save, single, stop,
 };
 
@@ -369,8 +368,9 @@ async fn a_missing_discovery_size_is_set() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn an_etcd_data_directory_is_migrated() {
-    let Some(etcd) = etcd() else { return };
+    let etcd = etcd();
     let mut theirs = Cluster::start(&etcd, 1).await.expect("the server starts");
     batonctl(&theirs.members[0], "put k v").await;
     stop(&mut theirs.members[0]).await;

@@ -1,33 +1,28 @@
-//! Data written by release 566235e at cluster feature level 9, read through batonctl and the HTTP API. The fixtures are in
+//! Data directories and backups that releases wrote at cluster feature levels 9 and 13. The fixtures are in
 //! `server/tests/released/`.
-
-mod support;
 
 use std::path::Path;
 use std::process::Command;
 
-use baton_test_cluster::process::{Cluster, Program};
-use baton_test_cluster::skip;
-use support::{Tool, baton, restore};
+use baton_test_cluster::process::Cluster;
+use baton_test_cluster::programs::tool;
+
+use crate::support::{Tool, baton, restore};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../server/tests/released");
 
 /// Returns a cluster of one member that has not started, with the archive unpacked in its directory.
-fn unpack() -> Option<Cluster> {
-    for (variable, tool) in [("BATON_CURL", "curl"), ("BATON_JQ", "jq")] {
-        if Program::installed(variable, tool).is_none() {
-            skip(format!("{tool} is not installed"));
-            return None;
-        }
-    }
+fn unpack(level: u32) -> Cluster {
+    tool("curl");
+    tool("jq");
     let cluster = Cluster::new(&baton().flag("--enable-v2"), 1).expect("a directory");
     let status = Command::new("tar")
         .arg("-xzf")
-        .arg(Path::new(FIXTURES).join("format-1-level-9.tar.gz"))
+        .arg(Path::new(FIXTURES).join(format!("format-1-level-{level}.tar.gz")))
         .current_dir(cluster.directory())
         .status();
     assert!(status.expect("tar runs").success());
-    Some(cluster)
+    cluster
 }
 
 fn lines(text: &str) -> Vec<String> {
@@ -41,12 +36,13 @@ fn expected(cluster: &Cluster, name: &str) -> Vec<String> {
 }
 
 /// Starts the member and returns the output of `describe`.
-async fn describe(cluster: &mut Cluster) -> Vec<String> {
+async fn describe(cluster: &mut Cluster, level: u32) -> Vec<String> {
     let member = &mut cluster.members[0];
     member.start().expect("the member starts");
     member.serves().await.expect("the member serves");
-    let output = Command::new(Path::new(FIXTURES).join("describe"))
+    let output = Command::new(Path::new(FIXTURES).join(format!("describe-level-{level}")))
         .arg(member.url())
+        .current_dir(cluster.directory())
         .env("BATONCTL", env!("CARGO_BIN_EXE_batonctl"))
         .stderr(std::process::Stdio::inherit())
         .output();
@@ -55,36 +51,59 @@ async fn describe(cluster: &mut Cluster) -> Vec<String> {
 }
 
 async fn assert_opens_intact(name: &str) {
-    let Some(mut cluster) = unpack() else { return };
-    let data = cluster.members[0].data_directory();
-    std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
-    assert_eq!(describe(&mut cluster).await, expected(&cluster, name));
+    for level in [9, 13] {
+        let mut cluster = unpack(level);
+        let data = cluster.members[0].data_directory();
+        std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
+        assert_eq!(
+            describe(&mut cluster, level).await,
+            expected(&cluster, name)
+        );
+    }
 }
 
 #[tokio::test]
+#[ignore = "needs curl and jq"]
 async fn the_data_of_a_stopped_member_is_intact() {
     assert_opens_intact("stopped").await;
 }
 
 #[tokio::test]
+#[ignore = "needs curl and jq"]
 async fn the_data_of_a_killed_member_is_intact() {
     assert_opens_intact("killed").await;
 }
 
 #[tokio::test]
+#[ignore = "needs curl and jq"]
 async fn a_backup_restores_keys_users_guards_and_recipes() {
     /// Index of the line that counts hold history records.
     const HISTORY: usize = 13;
 
-    let Some(mut cluster) = unpack() else { return };
+    let mut cluster = unpack(9);
     let backup = cluster.directory().join("backup.db");
     restore(&Tool::batonctl(), &cluster.members[0], &backup, "").await;
-    let [found, expected] =
-        [describe(&mut cluster).await, expected(&cluster, "stopped")].map(|mut lines| {
-            // That release's backups contain neither hold history nor the v2 keys, which are on the last line.
-            lines.remove(HISTORY);
-            lines.pop();
-            lines
-        });
+    let [found, expected] = [
+        describe(&mut cluster, 9).await,
+        expected(&cluster, "stopped"),
+    ]
+    .map(|mut lines| {
+        // That release's backups contain neither hold history nor the v2 keys, which are on the last line.
+        lines.remove(HISTORY);
+        lines.pop();
+        lines
+    });
     assert_eq!(found, expected);
+}
+
+#[tokio::test]
+#[ignore = "needs curl and jq"]
+async fn a_backup_restores_sessions_policies_schedules_quotas_and_shards() {
+    let mut cluster = unpack(13);
+    let backup = cluster.directory().join("backup.db");
+    restore(&Tool::batonctl(), &cluster.members[0], &backup, "").await;
+    assert_eq!(
+        describe(&mut cluster, 13).await,
+        expected(&cluster, "stopped")
+    );
 }

@@ -1,7 +1,5 @@
 //! Snapshot save and restore, within Baton and between Baton and etcd.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::pin::pin;
@@ -21,7 +19,10 @@ use bytes::Bytes;
 use pb::auth_client::AuthClient;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::{LIMIT, LONG_TIMEOUT, Tool, baton, etcd, lenient, lose_disk, restore, save, single};
+
+use crate::support::{
+    LIMIT, LONG_TIMEOUT, Tool, baton, etcd, lenient, lose_disk, restore, save, single,
+};
 use tonic::transport::Channel;
 
 /// A server's contents, as its API reports them.
@@ -215,10 +216,9 @@ fn hash_and_revision(status: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn etcd_restores_a_backup_of_baton() {
-    let (Some(etcd), Some(etcdctl)) = (etcd(), Tool::etcdctl()) else {
-        return;
-    };
+    let (etcd, etcdctl) = (etcd(), Tool::etcdctl());
     let source = single().await;
     let client = source.members[0].client();
     let older = fill(&client, 1).await;
@@ -251,35 +251,43 @@ async fn etcd_restores_a_backup_of_baton() {
 }
 
 #[tokio::test]
-async fn baton_restores_backups_of_etcd_and_of_baton() {
-    for source in [etcd(), Some(baton())].into_iter().flatten() {
-        let source = Cluster::start(&source, 1).await.expect("the server starts");
-        let client = source.members[0].client();
-        let older = fill(&client, 2).await;
-        let has_guard = guard(&client).await.is_ok();
-        let expected = Content::of(&client, &older).await;
-        let file = save(&Tool::batonctl(), &source).await;
+async fn baton_restores_a_backup_of_baton() {
+    restores_a_backup_of(baton()).await;
+}
 
-        let mut copy = restored(&baton(), 3, &Tool::batonctl(), &file).await;
-        for member in &copy.members {
-            assert_eq!(Content::of(&member.client(), &older).await, expected);
-            let found = guards(&member.client()).await;
-            assert_eq!(found.len(), usize::from(has_guard), "{found:?}");
-        }
-        let client = copy.members[0].client();
-        assert_compacted(&client, older[0] - 1).await;
-        client.put("after", "all").await.expect("a put");
-        // The restored state and later log entries survive a restart.
-        copy.members[1].kill();
-        copy.members[1].start().expect("the server starts");
-        copy.ready().await.expect("the server is ready");
-        let mut hashes = Vec::new();
-        for member in &copy.members {
-            let hash = member.client().hash_kv(expected.revision + 1).await;
-            hashes.push(hash.expect("a hash").hash);
-        }
-        assert_eq!(hashes, [hashes[0]; 3]);
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn baton_restores_a_backup_of_etcd() {
+    restores_a_backup_of(etcd()).await;
+}
+
+async fn restores_a_backup_of(source: Program) {
+    let source = Cluster::start(&source, 1).await.expect("the server starts");
+    let client = source.members[0].client();
+    let older = fill(&client, 2).await;
+    let has_guard = guard(&client).await.is_ok();
+    let expected = Content::of(&client, &older).await;
+    let file = save(&Tool::batonctl(), &source).await;
+
+    let mut copy = restored(&baton(), 3, &Tool::batonctl(), &file).await;
+    for member in &copy.members {
+        assert_eq!(Content::of(&member.client(), &older).await, expected);
+        let found = guards(&member.client()).await;
+        assert_eq!(found.len(), usize::from(has_guard), "{found:?}");
     }
+    let client = copy.members[0].client();
+    assert_compacted(&client, older[0] - 1).await;
+    client.put("after", "all").await.expect("a put");
+    // The restored state and later log entries survive a restart.
+    copy.members[1].kill();
+    copy.members[1].start().expect("the server starts");
+    copy.ready().await.expect("the server is ready");
+    let mut hashes = Vec::new();
+    for member in &copy.members {
+        let hash = member.client().hash_kv(expected.revision + 1).await;
+        hashes.push(hash.expect("a hash").hash);
+    }
+    assert_eq!(hashes, [hashes[0]; 3]);
 }
 
 /// Each transaction writes the same increasing value to two keys.

@@ -1,14 +1,13 @@
 //! Error messages and timeouts when a server is suspended, unreachable or reset.
 
-mod support;
-
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
+use baton_test_cluster::proxy::Mode;
 use futures_util::future::join_all;
 use rustix::process::Signal;
-use support::background::Background;
-use support::proxy::truncating;
-use support::{Tool, baton, lose_disk, single};
+
+use crate::support::background::Background;
+use crate::support::{Tool, baton, lose_disk, single};
 
 /// For commands that retry until they time out. One attempt must complete, because the message reports its error.
 const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
@@ -60,13 +59,15 @@ async fn an_interrupted_snapshot_download_leaves_no_partial_file() {
     let part = cluster.directory().join("backup.part");
     let name = file.to_str().expect("a name");
 
-    let address = truncating(member.address(), 2 << 20, true).await;
+    let proxy = member.proxy();
+    let address = proxy.address();
+    proxy.set(Mode::CutAfter(2 << 20));
     let save = Background::start(&address, &["snapshot", "save", name]);
     let stderr = save.exits_with(5).await;
     assert!(stderr.contains("retry, or choose another"), "{stderr}");
     assert!(!part.exists() && !file.exists());
 
-    let address = truncating(member.address(), 2 << 20, false).await;
+    proxy.set(Mode::StallAfter(2 << 20));
     let save = Background::start(&address, &["snapshot", "save", name]);
     while !part.exists() {
         poll_again().await;
@@ -208,7 +209,7 @@ async fn the_error_for_a_lost_quorum_explains_how_to_recover() {
             }
         }
     };
-    let output = tokio::time::timeout(support::LIMIT, no_leader).await;
+    let output = tokio::time::timeout(crate::support::LIMIT, no_leader).await;
     let output = output.expect("the member notices the loss of quorum");
     assert!(output.err.contains("--force-new-cluster"), "{output}");
 }

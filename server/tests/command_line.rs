@@ -27,13 +27,13 @@ fn version_prints_the_commit_and_the_build() {
     let output = batond(&["--version"]);
     let lines = text(&output.stdout).lines();
     let lines: BTreeMap<_, _> = lines.filter_map(|line| line.split_once(": ")).collect();
-    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    let git = Command::new("git")
-        .args(["-C", root, "rev-parse", "HEAD"])
-        .output();
-    if let Some(git) = git.ok().filter(|git| git.status.success()) {
-        assert_eq!(lines["Git SHA"], text(&git.stdout).trim());
-    }
+    // The record of commits as it was at compile time, because HEAD may have moved since.
+    let commits = String::from_utf8_lossy(include_bytes!(env!("BATON_COMMITS")));
+    let last = commits.lines().last().unwrap_or_default();
+    assert_eq!(
+        lines["Git SHA"],
+        last.split_whitespace().nth(1).unwrap_or("unknown")
+    );
     assert!(lines["Build"].contains("rustc 1."), "{}", lines["Build"]);
 }
 
@@ -118,9 +118,7 @@ fn only_chaos_builds_contain_failpoints_and_mutants() {
         "BATON_CHAOS_MUTANT",
         "log.before_sync",
     ] {
-        let present = program
-            .windows(name.len())
-            .any(|found| found == name.as_bytes());
+        let present = memchr::memmem::find(&program, name.as_bytes()).is_some();
         assert_eq!(present, cfg!(feature = "chaos"), "{name}");
     }
 }

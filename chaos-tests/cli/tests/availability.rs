@@ -1,24 +1,18 @@
-//! End-to-end test of `chaos availability`. Skipped without namespaces, batond or etcd.
+//! End-to-end test of `chaos availability`.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
-use chaos_tests::real::host::program;
+use baton_test_cluster::programs::tool;
 use chaos_tests::real::sandbox;
 
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 
 #[test]
+#[ignore = "needs etcd and root"]
 fn leader_kill_causes_downtime_on_both_products() {
-    let baton = Path::new(CHAOS).with_file_name("batond");
-    let lacking = match baton.is_file() {
-        true => program("etcd").err().or_else(sandbox::missing),
-        false => Some("batond is not built".to_owned()),
-    };
-    if let Some(reason) = lacking {
-        return baton_test_cluster::skip(reason);
-    }
+    tool("etcd");
+    assert_eq!(sandbox::missing(), None);
     let home = tempfile::tempdir().unwrap();
     let page = home.path().join("page.md");
     fs::write(&page, "<!-- table -->\n<!-- end of table -->\n").unwrap();

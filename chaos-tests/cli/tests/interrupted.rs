@@ -1,10 +1,10 @@
-//! Signal handling of `chaos run`. Skipped without namespaces or a server binary.
+//! Signal handling of `chaos run`.
 
 use std::io::{BufRead, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 
-use chaos_tests::real::host::program;
+use baton_test_cluster::programs::baton;
 use chaos_tests::real::sandbox;
 use chaos_tests::run::read_json;
 use chaos_tests::verdict::{Outcome, Verdict};
@@ -12,30 +12,14 @@ use rustix::process::{Pid, Signal, kill_process};
 
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 
-/// Returns `batond` of the same build, or else an installed server.
-fn server() -> Result<PathBuf, String> {
-    let built = Path::new(CHAOS).with_file_name("batond");
-    match built.is_file() {
-        true => Ok(built),
-        false => program("batond").or_else(|_| program("etcd")),
-    }
-}
-
-/// Starts a run of one minute and waits for its leader. Returns the process and its standard error, or `None` if the test is
-/// skipped.
-fn begin(out: &Path) -> Option<(Child, BufReader<ChildStderr>)> {
-    let server = match sandbox::missing().map_or_else(server, Err) {
-        Ok(server) => server,
-        Err(reason) => {
-            baton_test_cluster::skip(reason);
-            return None;
-        }
-    };
+/// Starts a run of one minute and waits for its leader. Returns the process and its standard error.
+fn begin(out: &Path) -> (Child, BufReader<ChildStderr>) {
+    assert_eq!(sandbox::missing(), None);
     let mut chaos = Command::new(CHAOS)
         .args(["run", "--seed=1", "--members=1", "--seconds=60"])
         .args(["--workload=register", "--faults=none", "--disk=directory"])
         .arg("--bin")
-        .arg(server)
+        .arg(baton().path())
         .arg("--out")
         .arg(out)
         .stdout(Stdio::null())
@@ -49,7 +33,7 @@ fn begin(out: &Path) -> Option<(Child, BufReader<ChildStderr>)> {
         let read = said.read_line(&mut line).unwrap();
         assert_ne!(read, 0, "it ended");
     }
-    Some((chaos, said))
+    (chaos, said)
 }
 
 fn send(process: &Child, signal: Signal) {
@@ -58,11 +42,10 @@ fn send(process: &Child, signal: Signal) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn interrupted_run_is_checked_on_its_partial_history() {
     let home = tempfile::tempdir().unwrap();
-    let Some((mut chaos, mut said)) = begin(home.path()) else {
-        return;
-    };
+    let (mut chaos, mut said) = begin(home.path());
     send(&chaos, Signal::TERM);
     said.read_to_end(&mut Vec::new()).unwrap();
     let code = i32::from(Outcome::Inconclusive.exit_code());
@@ -72,11 +55,10 @@ fn interrupted_run_is_checked_on_its_partial_history() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn killed_run_leaves_no_processes() {
     let home = tempfile::tempdir().unwrap();
-    let Some((mut chaos, mut said)) = begin(home.path()) else {
-        return;
-    };
+    let (mut chaos, mut said) = begin(home.path());
     send(&chaos, Signal::KILL);
     chaos.wait().unwrap();
     // Every descendant holds this pipe, so EOF means that all have exited.

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, bail};
 use tokio::process::Command;
 
-use crate::process::Program;
+use crate::programs::tool;
 
 /// An `etcdctl` and the endpoints it is given.
 #[derive(Debug, Clone)]
@@ -16,15 +16,15 @@ pub struct Etcdctl {
 }
 
 impl Etcdctl {
-    /// `$BATON_ETCDCTL` or the first `etcdctl` in `$PATH`; `None` if there is neither. Endpoints are passed on exactly as
+    /// `$BATON_ETCDCTL` or the first `etcdctl` in `$PATH`. Endpoints are passed on exactly as
     /// they are given, separated by commas.
-    pub fn installed(endpoints: &[impl AsRef<str>]) -> Option<Self> {
-        let path = Program::installed("BATON_ETCDCTL", "etcdctl")?;
+    pub fn installed(endpoints: &[impl AsRef<str>]) -> Self {
+        let path = tool("etcdctl");
         let endpoints: Vec<&str> = endpoints.iter().map(AsRef::as_ref).collect();
-        Some(Self {
+        Self {
             path,
             endpoints: endpoints.join(","),
-        })
+        }
     }
 
     /// Runs a command and returns its standard output.

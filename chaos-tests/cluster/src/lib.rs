@@ -1,26 +1,29 @@
-//! Test fixture for all crates: clusters of real server processes on loopback.
+//! The test kit for all crates: clusters of real server processes on loopback.
 //!
 //! A server is any program that takes etcd's flags and serves etcd's API, so a test can be validated against etcd first.
 //!
 //! * [`process`] starts, kills, pauses and restarts servers.
+//! * [`programs`] locates `batond`, etcd and other tools.
+//! * [`logs`] keeps the server logs.
+//! * [`proxy`] injects faults into connections, and [`grpc_proxy`] into single calls.
 //! * [`client`] is one connection to one member, without retries. The outcome of a failed call is indeterminate.
 //! * [`watcher`] opens watch streams.
 //! * [`certificates`] creates CAs and certificates.
 //! * [`etcdctl`] runs etcd's command-line client.
 //! * [`dns`] serves SRV records.
 //! * [`machine`] describes the host.
-//! * [`skip()`] skips a test that lacks a tool or a privilege.
 //! * [`inputs`] generates malformed input for parsers.
 
 pub mod certificates;
 pub mod client;
 pub mod dns;
 pub mod etcdctl;
+pub mod grpc_proxy;
 pub mod inputs;
+pub mod logs;
 pub mod machine;
-mod ports;
 pub mod process;
-mod skip;
+pub mod programs;
 pub mod watcher;
 
-pub use skip::skip;
+pub use baton_dev_cluster::proxy;

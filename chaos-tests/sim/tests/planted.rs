@@ -1,5 +1,4 @@
 //! Every mutant that is assigned to simulation is caught by one of its checkers.
-#![cfg(feature = "chaos")]
 #![allow(clippy::print_stderr, reason = "shows which mutants need many runs")]
 
 use baton_chaos_sim::episode;

@@ -1,5 +1,4 @@
 //! The server keeps its guarantees when it crashes or stalls at failpoints.
-#![cfg(feature = "chaos")]
 
 use baton_chaos_sim::{episode, generate};
 use chaos_tests::plan::Fault;

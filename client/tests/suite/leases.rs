@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use baton_client::{BootInstant, Watch};
 use baton_test_cluster::process::Program;
+use baton_test_cluster::proxy::Mode;
 use futures_util::future::try_join_all;
 
-use crate::proxy::{Mode, Proxy};
 use crate::{
     SHORT_ATTEMPT, add_fallback, grant, in_use, on_both, short_attempt_client, single, three,
 };
@@ -66,8 +66,8 @@ async fn renewals_fail_over_when_their_member_is_killed(program: Program) {
 async fn a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt(program: Program) {
     let (cluster, direct) = single(&program).await;
     let id = grant(&direct).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = short_attempt_client(&proxy.endpoint());
+    let proxy = cluster.members[0].proxy();
+    let client = short_attempt_client(&proxy.url());
     assert!(client.renew(id).await.expect("renewal").is_some());
     add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
@@ -81,11 +81,11 @@ async fn a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt(pro
 async fn renewals_and_watches_replace_an_unresponsive_connection(program: Program) {
     let (cluster, direct) = single(&program).await;
     let id = grant(&direct).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = short_attempt_client(&proxy.endpoint());
+    let proxy = cluster.members[0].proxy();
+    let client = short_attempt_client(&proxy.url());
     assert!(client.renew(id).await.expect("renewal").is_some());
     let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
-    proxy.mute_existing();
+    proxy.set_existing(Mode::Mute);
     assert!(client.renew(id).await.expect("renewal").is_some());
     direct.put(("k", "v")).await.expect("put");
     assert_eq!(watcher.next().await.expect("event").events.len(), 1);

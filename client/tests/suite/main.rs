@@ -1,10 +1,10 @@
 //! Integration tests of the client. Each runs against both Baton and etcd.
 
 mod failover;
+mod fake_server;
 mod leases;
 mod locks;
 mod members;
-mod proxy;
 mod requests;
 mod retry;
 mod security;
@@ -14,20 +14,11 @@ use std::time::Duration;
 
 use baton_client::{Client, Options, Outcome};
 use baton_test_cluster::process::{Cluster, Program};
-use baton_test_cluster::skip;
 
 /// Turns a hang into a failure.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Attempt timeout of [`short_attempt_client`].
 const SHORT_ATTEMPT: Duration = Duration::from_millis(200);
-
-fn etcd() -> Option<Program> {
-    let etcd = Program::installed_etcd();
-    if etcd.is_none() {
-        skip("etcd is not installed");
-    }
-    etcd
-}
 
 /// Defines a `baton` and an `etcd` test for each of the given functions.
 macro_rules! on_both {
@@ -35,13 +26,12 @@ macro_rules! on_both {
         mod $test {
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn baton() {
-                crate::with_timeout(super::$test(crate::Program::built_baton())).await;
+                crate::with_timeout(super::$test(baton_test_cluster::programs::baton())).await;
             }
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs etcd"]
             async fn etcd() {
-                if let Some(program) = crate::etcd() {
-                    crate::with_timeout(super::$test(program)).await;
-                }
+                crate::with_timeout(super::$test(baton_test_cluster::programs::etcd())).await;
             }
         }
     )+};

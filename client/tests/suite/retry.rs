@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use baton_client::{Client, Error, Get, Options, Outcome, Txn, Watch};
 use baton_test_cluster::process::Program;
+use baton_test_cluster::proxy::Mode;
 
-use crate::proxy::{Mode, Proxy, fake_server};
+use crate::fake_server::fake_server;
 use crate::{TEST_TIMEOUT, add_fallback, on_both, short_attempt_client, single};
 
 on_both!(
@@ -34,8 +35,8 @@ fn preferring(first: &str, second: &str) -> Client {
 
 async fn a_put_without_a_response_is_not_retried(program: Program) {
     let (cluster, direct) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = preferring(&proxy.endpoint(), &cluster.urls()[0]);
+    let proxy = cluster.members[0].proxy();
+    let client = preferring(&proxy.url(), &cluster.urls()[0]);
     client.get("k").await.expect("get");
     let mut watcher = direct.watch(Watch::key("k")).await.expect("watch");
     proxy.set(Mode::Mute);
@@ -57,8 +58,8 @@ async fn a_put_without_a_response_is_not_retried(program: Program) {
 async fn a_read_fails_over_when_its_connection_breaks(program: Program) {
     let (cluster, direct) = single(&program).await;
     direct.put(("k", "v")).await.expect("put");
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = preferring(&proxy.endpoint(), &cluster.urls()[0]);
+    let proxy = cluster.members[0].proxy();
+    let client = preferring(&proxy.url(), &cluster.urls()[0]);
     client.get("k").await.expect("get");
     proxy.set(Mode::Cut);
     let read = client.get("k").await.expect("get");
@@ -70,8 +71,8 @@ async fn a_read_fails_over_when_its_attempt_times_out(program: Program) {
     let (cluster, _) = single(&program).await;
     // A read-only transaction is retried like a read.
     for is_txn in [false, true] {
-        let proxy = Proxy::of(&cluster.urls()[0]).await;
-        let client = short_attempt_client(&proxy.endpoint());
+        let proxy = cluster.members[0].proxy();
+        let client = short_attempt_client(&proxy.url());
         client.get("k").await.expect("get");
         add_fallback(&client, &cluster.urls()[0]);
         proxy.set(Mode::Mute);
@@ -87,13 +88,13 @@ async fn a_read_fails_over_when_its_attempt_times_out(program: Program) {
 
 async fn a_put_fails_over_from_a_silent_endpoint_before_the_connect_timeout(program: Program) {
     let (cluster, _) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
+    let proxy = cluster.members[0].proxy();
     proxy.set(Mode::Mute);
     let options = Options {
         connect_timeout: Duration::from_secs(3600),
         ..crate::options()
     };
-    let client = Client::with_options([proxy.endpoint()], options).expect("client");
+    let client = Client::with_options([proxy.url()], options).expect("client");
     add_fallback(&client, &cluster.urls()[0]);
     client.put(("k", "v")).await.expect("put");
     assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
@@ -101,7 +102,7 @@ async fn a_put_fails_over_from_a_silent_endpoint_before_the_connect_timeout(prog
 
 async fn long_running_requests_fail_when_the_only_member_is_unresponsive(program: Program) {
     let (cluster, _) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
+    let proxy = cluster.members[0].proxy();
     let short = Duration::from_millis(200);
     let options = Options {
         connect_timeout: short,
@@ -110,7 +111,7 @@ async fn long_running_requests_fail_when_the_only_member_is_unresponsive(program
         keep_alive_timeout: short,
         ..Options::default()
     };
-    let client = Client::with_options([proxy.endpoint()], options).expect("client");
+    let client = Client::with_options([proxy.url()], options).expect("client");
     // The short timeouts also apply to this request, which opens the connection.
     while client.status().await.is_err() {}
     proxy.set(Mode::Mute);

@@ -6,6 +6,7 @@ use baton_client::{
     Client, Credentials, Error, Identity, Options, Outcome, Refusal, Tls, Watch, authpb,
 };
 use baton_test_cluster::process::Program;
+use baton_test_cluster::proxy::{Mode, forward};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
@@ -14,7 +15,6 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
-use crate::proxy::{Mode, pass};
 use crate::{grant, on_both, single};
 
 on_both!(
@@ -114,7 +114,7 @@ async fn tls_proxy_with(server: &str, identity: Identity, clients: Option<Vec<u8
             let (acceptor, server, modes) = (acceptor.clone(), server.clone(), modes.clone());
             tokio::spawn(async move {
                 if let Ok(stream) = acceptor.accept(stream).await {
-                    pass(stream, server, modes, 0).await;
+                    forward(stream, server, modes).await;
                 }
             });
         }
@@ -241,7 +241,7 @@ async fn a_server_on_a_unix_socket_is_reached(program: Program) {
     let (_keep, modes) = watch::channel(Mode::Pass);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(pass(stream, server.clone(), modes.clone(), 0));
+            tokio::spawn(forward(stream, server.clone(), modes.clone()));
         }
     });
     let client = Client::new([format!("unix:{}", path.display())]).expect("client");

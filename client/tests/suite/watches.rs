@@ -2,8 +2,9 @@
 
 use baton_client::{Client, Options, Watch, WatchError, Watcher, pb};
 use baton_test_cluster::process::{Cluster, Program, poll_again};
+use baton_test_cluster::programs::baton;
+use baton_test_cluster::proxy::Mode;
 
-use crate::proxy::{Mode, Proxy};
 use crate::{
     add_fallback, grant, in_use, on_both, options, put_with_retry, short_attempt_client, single,
     three,
@@ -95,8 +96,8 @@ async fn a_watch_resumes_when_its_member_is_killed(program: Program) {
 
 async fn events_during_an_outage_are_delivered_after_it(program: Program) {
     let (cluster, direct) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = Client::new([proxy.endpoint()]).expect("client");
+    let proxy = cluster.members[0].proxy();
+    let client = Client::new([proxy.url()]).expect("client");
     let before = put(&direct, "k", "before").await;
     let mut past = watch(&client, Watch::key("k").from(before)).await;
     assert_eq!(read_to(&mut past, before).await, [before]);
@@ -112,8 +113,8 @@ async fn events_during_an_outage_are_delivered_after_it(program: Program) {
 
 async fn a_watch_ends_if_the_cluster_has_another_history(program: Program) {
     let (mut cluster, direct) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = Client::with_options([proxy.endpoint()], options()).expect("client");
+    let proxy = cluster.members[0].proxy();
+    let client = Client::with_options([proxy.url()], options()).expect("client");
     let mut rewritten = watch(&client, Watch::key("a")).await;
     let mut deleted = watch(&client, Watch::key("a").deletes()).await;
     let mut ahead = watch(&client, Watch::key("b")).await;
@@ -272,8 +273,8 @@ async fn a_watch_fails_over_from_a_member_without_a_leader(program: Program) {
 
 async fn a_watch_fails_over_when_its_creation_times_out(program: Program) {
     let (cluster, direct) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = short_attempt_client(&proxy.endpoint());
+    let proxy = cluster.members[0].proxy();
+    let client = short_attempt_client(&proxy.url());
     let mut first = watch(&client, Watch::key("k")).await;
     add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
@@ -286,11 +287,11 @@ async fn a_watch_fails_over_when_its_creation_times_out(program: Program) {
 /// etcd 3.4 has no flag for the interval.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_notifications_keep_an_idle_watch_ahead_of_compaction() {
-    let program = Program::built_baton().flag("--watch-progress-notify-interval=100ms");
+    let program = baton().flag("--watch-progress-notify-interval=100ms");
     crate::with_timeout(async {
         let (mut cluster, direct) = single(&program).await;
-        let proxy = Proxy::of(&cluster.urls()[0]).await;
-        let client = Client::new([proxy.endpoint()]).expect("client");
+        let proxy = cluster.members[0].proxy();
+        let client = Client::new([proxy.url()]).expect("client");
         let mut watcher = watch(&client, Watch::key("idle")).await;
         let mut notified = watch(&client, Watch::key("idle").progress()).await;
         put(&direct, "other", "").await;
@@ -313,8 +314,8 @@ async fn progress_notifications_keep_an_idle_watch_ahead_of_compaction() {
 
 async fn an_idle_watch_fails_over_when_a_read_times_out(program: Program) {
     let (cluster, direct) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = short_attempt_client(&proxy.endpoint());
+    let proxy = cluster.members[0].proxy();
+    let client = short_attempt_client(&proxy.url());
     let mut watcher = watch(&client, Watch::key("k")).await;
     add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
@@ -328,7 +329,7 @@ async fn an_idle_watch_fails_over_when_a_read_times_out(program: Program) {
 fn a_client_outlives_the_runtime_it_was_used_in() {
     let runtime = || tokio::runtime::Runtime::new().expect("a runtime");
     let serving = runtime();
-    let program = Program::built_baton();
+    let program = baton();
     let (_cluster, client) = serving.block_on(single(&program));
     let first = runtime();
     let (lease, mut watcher) = first.block_on(async {

@@ -1,30 +1,31 @@
 //! The shared servers, and the API that scenarios use to act through drivers and to inspect the store.
 
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use baton_client::{Client, Get, Watch};
-use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::process::Cluster;
 use tokio::sync::{OnceCell, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::driver::{Call, Driver, Ending, Error, Grant, Reply, Resource, Work, text};
-use crate::drivers::{cli::Cli, grpc::Grpc, rust::Library};
+use crate::conformance::driver::{Call, Driver, Ending, Error, Grant, Reply, Resource, Work, text};
+use crate::conformance::drivers::{cli::Cli, grpc::Grpc, rust::Library};
 use crate::support::{LIMIT, baton, etcd};
 
 /// Runs a scenario. The mixed drivers send each operation through the next of three interfaces.
 pub async fn run(driver: &'static str, scenario: impl AsyncFnOnce(Test)) {
-    static BATON: OnceCell<(Cluster, Child)> = OnceCell::const_new();
-    static ETCD: OnceCell<(Cluster, Child)> = OnceCell::const_new();
+    static BATON: OnceCell<Cluster> = OnceCell::const_new();
+    static ETCD: OnceCell<Cluster> = OnceCell::const_new();
     static TESTS: AtomicUsize = AtomicUsize::new(0);
     let (server, program) = match driver {
         "rust_etcd" => (&ETCD, etcd()),
-        _ => (&BATON, Some(baton().flag("--unsafe-no-fsync"))),
+        _ => (&BATON, baton()),
     };
-    let Some(program) = program else { return };
-    let url = server.get_or_init(|| start(program)).await.0.members[0].url();
+    let cluster = server.get_or_try_init(|| Cluster::start(&program, 1));
+    let cluster = cluster.await.unwrap();
+    cluster.report_logs();
+    let url = cluster.members[0].url();
     let rust: Arc<dyn Driver> = Arc::new(Library::new(&url));
     let grpc: Arc<dyn Driver> = Arc::new(Grpc::new(&url, false));
     let cli: Arc<dyn Driver> = Arc::new(Cli(url.clone()));
@@ -48,21 +49,6 @@ pub async fn run(driver: &'static str, scenario: impl AsyncFnOnce(Test)) {
     };
     let finished = tokio::time::timeout(LIMIT, scenario(test)).await;
     finished.expect("the scenario hangs");
-}
-
-/// Starts a server for the whole process. Statics are never dropped, so a shell cleans up when the process exits and
-/// thereby closes the shell's standard input.
-async fn start(program: Program) -> (Cluster, Child) {
-    let cluster = Cluster::start(&program, 1).await.unwrap();
-    let reaper = Command::new("sh")
-        .args(["-c", r#"trap '' INT; cat; kill -9 "$1"; rm -rf "$2""#, "sh"])
-        .arg(cluster.members[0].pid().unwrap().to_string())
-        .arg(cluster.directory())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    (cluster, reaper.unwrap())
 }
 
 /// A scenario's context. Every operation applies to the recipe called `name`, which is unique to the test.

@@ -36,9 +36,7 @@ fn unpack(file: &Path) -> BTreeMap<String, String> {
 
 #[tokio::test]
 async fn a_bundle_covers_all_members_and_has_no_values_or_secrets() {
-    let program = baton()
-        .flag("--unsafe-no-fsync")
-        .flag("--discovery-password=hunter2");
+    let program = baton().flag("--discovery-password=hunter2");
     let cluster = Cluster::start(&program, 3).await.expect("a cluster");
     for line in [
         "put key hunter2",
@@ -78,6 +76,7 @@ async fn a_bundle_covers_all_members_and_has_no_values_or_secrets() {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn a_bundle_without_quorum_has_the_survivor_and_names_the_missing_member() {
     let mut cluster = Cluster::start(&baton(), 2).await.expect("a cluster");
     cluster.members[1].kill();

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use baton_client::Client;
 use baton_recipes::{Instances, Service, Status};
-use baton_test_cluster::process::{Cluster, Program, poll_again};
-use baton_test_cluster::skip;
+use baton_test_cluster::process::{Cluster, poll_again};
+use baton_test_cluster::programs::tool;
 use rustix::process::{Pid, Signal};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -196,10 +196,9 @@ async fn send_requests(instances: Instances, served: watch::Sender<u32>) {
 }
 
 #[tokio::test]
+#[ignore = "needs python3"]
 async fn a_rolling_deployment_loses_no_request_while_a_member_restarts() {
-    let Some(python) = Program::installed("BATON_PYTHON", "python3") else {
-        return skip("python3 is not installed");
-    };
+    let python = tool("python3");
     let mut cluster = Cluster::start(&baton(), 3).await.unwrap();
     let (urls, leader) = (cluster.urls(), cluster.leader().await.unwrap());
     let endpoints = urls.join(",");

@@ -1,6 +1,6 @@
 //! The metrics of locks and queues, the queue charts, and the packaged alert rules and dashboard.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use baton_proto::v3lockpb::LockRequest;
 use baton_proto::v3lockpb::lock_client::LockClient;
 use baton_recipes_core::txn::{put, when};
 use baton_recipes_core::wait_queue::keys::waiter;
-use baton_test_cluster::process::{Cluster, Member, Program, free_port, poll_again};
-use baton_test_cluster::skip;
+use baton_test_cluster::process::{Cluster, Member, free_port, poll_again};
+use baton_test_cluster::programs::tool;
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -26,7 +26,7 @@ const ALERTS: &str = include_str!("../../../packaging/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../packaging/grafana.json");
 
 async fn cluster(members: usize, flags: &[&str]) -> Cluster {
-    let program = baton().flag("--unsafe-no-fsync");
+    let program = baton();
     let program = flags.iter().fold(program, |it, flag| it.flag(*flag));
     Cluster::start(&program, members).await.expect("a cluster")
 }
@@ -228,14 +228,6 @@ async fn job_counts_agree_with_the_queue_and_its_chart_and_reveal_no_name_by_def
     assert_eq!(samples.last().map(|it| (it.depth, it.dead)), Some((7, 1)));
 }
 
-fn installed(name: &str) -> Option<PathBuf> {
-    let path = Program::installed(&format!("BATON_{}", name.to_uppercase()), name);
-    if path.is_none() {
-        skip(format!("{name} is not installed (Debian: prometheus)"));
-    }
-    path
-}
-
 fn alert_names() -> impl Iterator<Item = &'static str> {
     ALERTS
         .lines()
@@ -243,10 +235,9 @@ fn alert_names() -> impl Iterator<Item = &'static str> {
 }
 
 #[tokio::test]
+#[ignore = "needs promtool"]
 async fn the_alert_rules_pass_their_tests() {
-    let Some(promtool) = installed("promtool") else {
-        return;
-    };
+    let promtool = tool("promtool");
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/alerts-test.yaml");
     let output = Command::new(promtool)
         .args(["test", "rules"])
@@ -287,7 +278,11 @@ impl Prometheus {
         let write = |name, text: String| std::fs::write(cluster.directory().join(name), text);
         let rules = ALERTS.lines().filter(|it| !it.trim().starts_with("for:"));
         write("alerts.yaml", rules.collect::<Vec<_>>().join("\n")).expect("a file");
-        let targets: Vec<_> = cluster.members.iter().map(Member::address).collect();
+        let targets: Vec<_> = cluster
+            .members
+            .iter()
+            .map(|member| member.address())
+            .collect();
         // The interval is also the timeout of a scrape, which a busy machine must meet.
         let config = format!(
             "global: {{ scrape_interval: 4s, evaluation_interval: 1s }}\n\
@@ -326,10 +321,9 @@ impl Prometheus {
 }
 
 #[tokio::test]
+#[ignore = "needs prometheus"]
 async fn prometheus_raises_the_alerts_and_fills_the_dashboard_of_a_cluster_in_trouble() {
-    let Some(program) = installed("prometheus") else {
-        return;
-    };
+    let program = tool("prometheus");
     let mut cluster = cluster(3, &["--metrics-names=*", "--quota-backend-bytes=-1"]).await;
     let prometheus = Prometheus::start(&program, &cluster);
     let leader = cluster.leader().await.expect("a leader");

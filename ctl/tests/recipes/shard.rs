@@ -3,8 +3,8 @@
 use rustix::process::{Signal, kill_process, test_kill_process};
 
 use crate::support::background::{Background, wait_for_exit};
-use crate::support::proxy::Proxy;
 use crate::support::{SHORT_TTL, Server};
+use crate::support::{heal, partition};
 
 /// Prints its PID and runs until SIGTERM.
 const COOPERATIVE: &str = "echo $$; exec sleep 600";
@@ -80,16 +80,16 @@ async fn a_command_that_ignores_the_handoff_is_killed_before_the_next_one_starts
 #[tokio::test]
 async fn a_partitioned_worker_kills_its_command_in_time_and_joins_again() {
     let server = with_group("--count=1").await;
-    let proxy = Proxy::start(server.address.clone()).await;
+    let proxy = server.cluster.members[0].proxy();
     let line = format!("shard work g {SHORT_TTL}");
-    let mut a = Background::with_script(&proxy.address, &line, STUBBORN);
+    let mut a = Background::with_script(&proxy.address(), &line, STUBBORN);
     let old = a.read_pid().await;
     let mut b = worker(&server, "--id=b", COOPERATIVE);
-    proxy.partition();
+    partition(&proxy);
     b.read_pid().await;
     assert!(test_kill_process(old).is_err());
 
-    proxy.heal();
+    heal(&proxy);
     b.signal(Signal::TERM);
     // A busy machine may have skipped the first command's SIGTERM.
     while a.line().await == "TERM" {}

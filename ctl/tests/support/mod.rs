@@ -1,16 +1,15 @@
-//! Test fixtures: runs command-line tools and locates the servers under test.
-
-#![allow(dead_code, reason = "each test program uses a part of it")]
+//! Test fixtures: runs command-line tools.
 
 pub mod background;
-pub mod proxy;
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use baton_test_cluster::process::{Cluster, Member, Program};
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::tool;
+pub use baton_test_cluster::programs::{baton, etcd};
+use baton_test_cluster::proxy::{Mode, Proxy};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -28,29 +27,6 @@ pub const LONG_TIMEOUT: &str = "--command-timeout=1m";
 
 /// Command lines, each with its standard input. One space separates words; two spaces enclose an empty word.
 pub type Lines<'a> = &'a [(&'a str, &'a str)];
-
-/// The server under test: `$BATON_TEST_SUBJECT`, or the batond that was built with these tests.
-pub fn baton() -> Program {
-    if let Some(path) = std::env::var_os("BATON_TEST_SUBJECT") {
-        return Program::new(path);
-    }
-    let path = PathBuf::from(env!("CARGO_BIN_EXE_batonctl")).with_file_name("batond");
-    assert!(
-        path.is_file(),
-        "{} is missing: build it with cargo build -p batond",
-        path.display()
-    );
-    Program::new(path)
-}
-
-/// A real etcd, if one is installed.
-pub fn etcd() -> Option<Program> {
-    let program = Program::installed_etcd();
-    if program.is_none() {
-        skip("etcd is not installed");
-    }
-    program
-}
 
 /// Like [`baton`], but accepts membership changes before the members have been connected for five seconds.
 pub fn lenient() -> Program {
@@ -70,7 +46,7 @@ pub struct Server {
 
 impl Server {
     pub async fn start() -> Self {
-        let program = baton().flag("--unsafe-no-fsync").flag("--bcrypt-cost=4");
+        let program = baton().flag("--bcrypt-cost=4");
         let cluster = Cluster::start(&program, 1).await.expect("a cluster");
         let address = cluster.members[0].address();
         Self { cluster, address }
@@ -87,6 +63,17 @@ impl Server {
         assert_eq!(output.code, Some(0), "{line}: {output}");
         output
     }
+}
+
+/// Silences a proxy's open connections and closes new ones.
+pub fn partition(proxy: &Proxy) {
+    proxy.set_new(Mode::Cut);
+    proxy.set_existing(Mode::Stall);
+}
+
+/// Ends a [`partition`] for new connections only.
+pub fn heal(proxy: &Proxy) {
+    proxy.set_new(Mode::Pass);
 }
 
 /// Stops a member with SIGTERM, and waits until it has exited.
@@ -157,16 +144,12 @@ pub struct Tool {
 }
 
 impl Tool {
-    /// The installed etcdctl, if there is one.
-    pub fn etcdctl() -> Option<Self> {
-        let path = Program::installed("BATON_ETCDCTL", "etcdctl");
-        if path.is_none() {
-            skip("etcdctl is not installed");
-        }
-        Some(Self {
-            path: path?,
+    /// The installed etcdctl.
+    pub fn etcdctl() -> Self {
+        Self {
+            path: tool("etcdctl"),
             environment: vec![("ETCDCTL_API".to_owned(), "3".to_owned())],
-        })
+        }
     }
 
     pub fn batonctl() -> Self {

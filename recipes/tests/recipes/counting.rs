@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use baton_client::Outcome;
 use baton_recipes::{CountdownLatch, Error, Session};
+use baton_test_cluster::grpc_proxy::Action;
 
-use crate::proxy::Action;
 use crate::support::{Server, on_both, puts};
 
 on_both! {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use baton_client::{Client, Get, Put};
 use baton_recipes::{DoubleBarrier, EnterError, Error, Inside, Session};
+use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Action, Proxy};
 use crate::support::{
     Server, count_watch_streams, deletes, drop_without_runtime, on_both, puts, test_timeout,
 };

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use baton_client::{Client, Put};
 use baton_recipes::{Error, LeaderEvent, Leadership, LossReason, Session};
+use baton_test_cluster::grpc_proxy::Action;
 use futures_util::StreamExt;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::proxy::Action;
 use crate::support::{Server, deletes, on_both, puts, spawn_waiter};
 
 /// Spawns a campaign, and returns once the candidate is queued.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use baton_recipes::{Error, LeaderEvent, Leadership, LossReason, Session};
+use baton_test_cluster::grpc_proxy::Action;
 use futures_util::StreamExt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::proxy::Action;
 use crate::support::{Server, deletes, on_both, puts};
 
 /// Spawns a campaign, and returns once the candidate is registered.

@@ -95,13 +95,14 @@ async fn a_lock_outlives_the_leader(program: Program) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_waiters_and_observers_survive_a_baton_failover() {
-    let test = a_lock_outlives_the_leader(baton().unwrap());
+    let test = a_lock_outlives_the_leader(baton());
     tokio::time::timeout(test_timeout(), test).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn locks_waiters_and_observers_survive_an_etcd_failover() {
-    let Some(program) = etcd() else { return };
+    let program = etcd();
     let test = a_lock_outlives_the_leader(program);
     tokio::time::timeout(test_timeout(), test).await.unwrap();
 }

@@ -17,7 +17,6 @@ mod lock_stress;
 mod multi_lock;
 mod mutex;
 mod mutex_stress;
-mod proxy;
 mod queue;
 mod queue_policy;
 mod queue_stress;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use baton_client::{Client, Delete, Options, Put, Txn};
 use baton_recipes::{Error, LossReason, MutexGuard, Session, SessionState};
+use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use futures_util::StreamExt;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Action, Proxy};
 use crate::support::{Server, deletes, on_both, puts, spawn_waiter, wait_for_warning};
 
 /// Spawns an acquisition, and returns once it is queued behind another key.

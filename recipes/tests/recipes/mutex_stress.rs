@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use baton_client::Client;
 use baton_recipes::{Error, Session};
+use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use parking_lot::Mutex as Lock;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::proxy::{Action, Proxy};
 use crate::support::{Server, on_both, puts};
 
 const SESSIONS: usize = 8;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use baton_client::{Client, Delete, Get, Op, Outcome, Put, Txn};
 use baton_recipes::{Error, Job, LossReason, NewJob, Queue, Session};
+use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Action, Proxy};
 use crate::queue_support::{
     CLAIMS, JOBS, WAIT_QUEUE, acks, claims, fails, is_queue_call, is_server_path, next_jobs, pushes,
 };

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use baton_client::{Delete, Get, Put, Txn};
 use baton_recipes::{Error, Failed, LossReason, NewJob};
+use baton_test_cluster::grpc_proxy::Action;
 use tokio::sync::watch;
 
-use crate::proxy::Action;
 use crate::queue_support::{CLAIMS, PAUSED, ROOT, WAIT_QUEUE, claims, mail, store_policy};
 use crate::support::{Server, on_both};
 

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use baton_client::Get;
 use baton_recipes::{Job, Queue, Session};
+use baton_test_cluster::grpc_proxy::Action;
 use baton_test_cluster::process::poll_again;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::mutex_stress::attempt_count;
-use crate::proxy::Action;
 use crate::support::{Server, on_both};
 
 const ROOT: &str = "baton.recipes/queue/storm/";

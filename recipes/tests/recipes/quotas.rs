@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use baton_client::{Outcome, Quota, QuotaSubject};
 use baton_recipes::{Error, NewJob};
+use baton_test_cluster::grpc_proxy::Action;
 
-use crate::proxy::Action;
 use crate::queue_support::acks;
 use crate::server_pool::run_test;
 use crate::support::{Server, baton};

@@ -1,7 +1,6 @@
 //! A pool of servers that tests reuse, because starting a server takes longer than most tests.
 
 use std::ops::{Deref, DerefMut};
-use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 
 use baton_client::{Client, Delete, Error};
@@ -13,61 +12,30 @@ use tokio::runtime::Builder;
 use crate::support::{Server, test_timeout};
 
 /// Idle servers and their programs.
-static IDLE: Mutex<Vec<(Program, Running)>> = Mutex::new(Vec::new());
+static IDLE: Mutex<Vec<(Program, Cluster)>> = Mutex::new(Vec::new());
 
-struct Running {
-    cluster: Cluster,
-    /// Declared last, so that it is dropped after the cluster.
-    _cleaner: Child,
-}
-
-impl Running {
-    async fn start(program: &Program, members: usize) -> Self {
-        let cluster = Cluster::start(program, members).await.unwrap();
-        Self {
-            _cleaner: cleaner(&cluster),
-            cluster,
-        }
-    }
-
-    /// Deletes all leases and keys.
-    async fn empty(&self) -> Result<(), Error> {
-        let client = Client::new(self.cluster.urls())?;
-        let leases = client.leases().await?.leases;
-        // Ignore errors: a lease may have expired in the meantime.
-        join_all(leases.iter().map(|lease| client.revoke(lease.id))).await;
-        client.delete(Delete::range("\0", "\0")).await?;
-        Ok(())
-    }
-}
-
-/// Spawns a shell that removes the cluster when its stdin closes. Statics are not dropped, so idle servers need this at exit.
-fn cleaner(cluster: &Cluster) -> Child {
-    let script = r#"cat; directory=$1; shift; kill -9 "$@"; rm -rf "$directory""#;
-    let members = cluster.members.iter().filter_map(|member| member.pid());
-    let cleaner = Command::new("sh")
-        .args(["-c", script, "sh"])
-        .arg(cluster.directory())
-        .args(members.map(|pid| pid.to_string()))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    cleaner.unwrap()
+/// Deletes all leases and keys.
+async fn empty(cluster: &Cluster) -> Result<(), Error> {
+    let client = Client::new(cluster.urls())?;
+    let leases = client.leases().await?.leases;
+    // Ignore errors: a lease may have expired in the meantime.
+    join_all(leases.iter().map(|lease| client.revoke(lease.id))).await;
+    client.delete(Delete::range("\0", "\0")).await?;
+    Ok(())
 }
 
 /// A cluster that a test is using. A pooled one is returned on drop.
 pub struct PooledCluster {
     /// `None` only during drop.
-    running: Option<Running>,
-    back: Option<mpsc::Sender<Running>>,
+    running: Option<Cluster>,
+    back: Option<mpsc::Sender<Cluster>>,
 }
 
 impl PooledCluster {
     /// Starts a cluster outside the pool.
     pub async fn alone(program: &Program, members: usize) -> Self {
         Self {
-            running: Some(Running::start(program, members).await),
+            running: Some(Cluster::start(program, members).await.unwrap()),
             back: None,
         }
     }
@@ -77,13 +45,13 @@ impl Deref for PooledCluster {
     type Target = Cluster;
 
     fn deref(&self) -> &Cluster {
-        &self.running.as_ref().unwrap().cluster
+        self.running.as_ref().unwrap()
     }
 }
 
 impl DerefMut for PooledCluster {
     fn deref_mut(&mut self) -> &mut Cluster {
-        &mut self.running.as_mut().unwrap().cluster
+        self.running.as_mut().unwrap()
     }
 }
 
@@ -96,9 +64,8 @@ impl Drop for PooledCluster {
     }
 }
 
-/// Runs a test on a pooled server. Does nothing if `program` is `None`.
-pub fn run_test<F: Future<Output = ()>>(program: Option<Program>, test: impl FnOnce(Server) -> F) {
-    let Some(program) = program else { return };
+/// Runs a test on a pooled server.
+pub fn run_test<F: Future<Output = ()>>(program: Program, test: impl FnOnce(Server) -> F) {
     let (back, returned) = mpsc::channel();
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
@@ -116,7 +83,7 @@ pub fn run_test<F: Future<Output = ()>>(program: Option<Program>, test: impl FnO
         .extend(returned.try_iter().map(|it| (program.clone(), it)));
 }
 
-async fn idle_or_new(program: &Program) -> Running {
+async fn idle_or_new(program: &Program) -> Cluster {
     loop {
         let idle = {
             let mut idle = IDLE.lock();
@@ -125,8 +92,11 @@ async fn idle_or_new(program: &Program) -> Running {
             found.map(|index| idle.swap_remove(index).1)
         };
         match idle {
-            None => return Running::start(program, 1).await,
-            Some(idle) if idle.empty().await.is_ok() => return idle,
+            None => return Cluster::start(program, 1).await.unwrap(),
+            Some(idle) if empty(&idle).await.is_ok() => {
+                idle.report_logs();
+                return idle;
+            }
             // Discard a server that cannot be cleared, for example because authentication is enabled.
             Some(_) => {}
         }

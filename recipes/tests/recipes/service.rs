@@ -6,8 +6,8 @@ use std::time::Duration;
 use baton_client::pb::kv_client::KvClient;
 use baton_client::{Client, Get};
 use baton_recipes::{Group, Instance, Instances, Listing, MemberEvent, Service, Status};
+use baton_test_cluster::grpc_proxy::{Action, Proxy};
 
-use crate::proxy::{Action, Proxy};
 use crate::support::{Server, on_both, wait_for_warning};
 
 fn service(client: &Client) -> Service {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use baton_client::{Client, Put};
 use baton_recipes::{Error, LossReason, Session, SessionId, SessionState};
+use baton_test_cluster::grpc_proxy::Action;
 use tokio::sync::watch;
 
-use crate::proxy::Action;
 use crate::support::{Server, on_both, puts};
 
 /// TTL for tests that wait for a renewal or an expiry.

@@ -10,10 +10,10 @@ use baton_recipes::{
     ShardWorker, shard_of,
 };
 use baton_recipes_core::shards::{Keys, WORKERS_MAX};
+use baton_test_cluster::grpc_proxy::Action;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::proxy::Action;
 use crate::server_pool::run_test;
 use crate::support::{Server, baton, etcd, wait_for_warning};
 
@@ -454,6 +454,7 @@ fn a_full_group_refuses_a_new_worker() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_is_reported_as_unsupported() {
     run_test(etcd(), async |server| {
         let group = ShardGroup::new(&server.client, "g").unwrap();

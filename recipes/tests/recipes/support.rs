@@ -7,13 +7,13 @@ use std::time::Duration;
 use baton_client::pb::request_op::Request;
 use baton_client::{Client, Get, Options, Watch, pb};
 use baton_recipes::{Acquire, Error, Hold, Position, Session};
+use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use baton_test_cluster::process::Program;
-use baton_test_cluster::skip;
+pub use baton_test_cluster::programs::{baton, etcd};
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Action, Proxy};
 use crate::server_pool::PooledCluster;
 
 /// Returns the test timeout, which turns a hang into a failure.
@@ -202,23 +202,6 @@ pub async fn wait_for_warning(text: &str) {
     reported.await.unwrap();
 }
 
-/// The server under test: `$BATON_TEST_SUBJECT`, or the batond that was built with these tests.
-pub fn baton() -> Option<Program> {
-    if let Some(path) = std::env::var_os("BATON_TEST_SUBJECT") {
-        return Some(Program::new(path));
-    }
-    Some(Program::built_baton())
-}
-
-/// A real etcd, if one is installed.
-pub fn etcd() -> Option<Program> {
-    let program = Program::installed_etcd();
-    if program.is_none() {
-        skip("etcd is not installed");
-    }
-    program
-}
-
 /// Defines each function as a test against Baton and a test against etcd.
 macro_rules! on_both {
     ($($(#[$about:meta])* async fn $test:ident($server:ident: Server) $body:block)*) => {
@@ -237,6 +220,7 @@ macro_rules! on_both {
         mod etcd {
             $(
                 #[test]
+                #[ignore = "needs etcd"]
                 fn $test() {
                     crate::server_pool::run_test(crate::support::etcd(), super::$test);
                 }

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use baton_client::{Get, Put, Txn};
 use baton_recipes::{Error, Transaction, Transactions};
+use baton_test_cluster::grpc_proxy::Action;
 use futures_util::future::join_all;
 
-use crate::proxy::Action;
 use crate::support::{Server, on_both, puts};
 
 async fn number(txn: &Transaction, key: &str) -> Result<i64, Error> {

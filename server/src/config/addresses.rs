@@ -1,5 +1,7 @@
 //! Listen and advertise URLs.
 
+use std::collections::BTreeMap;
+
 use super::settings::Settings;
 use super::url::Url;
 
@@ -18,6 +20,8 @@ pub struct Addresses {
     pub advertise_peers: Vec<Url>,
     /// URLs advertised to clients. Never empty.
     pub advertise_clients: Vec<Url>,
+    /// URLs to dial in place of peer URLs.
+    pub peer_proxies: BTreeMap<String, String>,
 }
 
 impl Addresses {
@@ -29,6 +33,8 @@ impl Addresses {
             listen_metrics: optional_listen_urls(settings, "listen-metrics-urls")?,
             advertise_peers: urls(settings, "initial-advertise-peer-urls")?,
             advertise_clients: urls(settings, "advertise-client-urls")?,
+            peer_proxies: peer_proxies(settings.text("peer-proxies"))
+                .map_err(|error| format!("invalid value for --peer-proxies: {error}"))?,
         };
         if settings.is_given("listen-client-urls")
             && !settings.is_given("advertise-client-urls")
@@ -41,6 +47,19 @@ impl Addresses {
         }
         Ok(addresses)
     }
+}
+
+fn peer_proxies(list: &str) -> Result<BTreeMap<String, String>, String> {
+    let parse = |pair: &str| {
+        let (peer, proxy) = pair
+            .split_once('=')
+            .ok_or_else(|| format!("{pair:?} must have the form PEER_URL=PROXY_URL"))?;
+        Ok((
+            Url::parse(peer)?.to_string(),
+            Url::parse(proxy)?.to_string(),
+        ))
+    };
+    list.split_terminator(',').map(parse).collect()
 }
 
 fn urls(settings: &Settings, flag: &str) -> Result<Vec<Url>, String> {

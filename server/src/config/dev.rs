@@ -1,7 +1,7 @@
-//! Settings of `--dev`: a disposable single-member cluster for development and tests.
+//! Settings of `--dev`: a disposable cluster for development and tests.
 
 use super::settings::Settings;
-use super::{Config, ConfigError, LogOutput, Url, log};
+use super::{Config, ConfigError, KeyPair, LogOutput, Url, log};
 
 /// Defaults that differ from those of an ordinary member.
 pub(super) const DEFAULTS: [(&str, &str); 3] = [
@@ -42,6 +42,53 @@ impl Config {
     }
 }
 
+/// Largest development cluster.
+const MEMBERS_MAX: usize = 7;
+
+/// Settings of `--dev --members N`.
+#[derive(Debug)]
+pub struct DevCluster {
+    /// Number of members.
+    pub members: usize,
+    /// The flags to pass to every member.
+    pub flags: Vec<String>,
+    /// Whether the client URLs use TLS.
+    pub has_client_tls: bool,
+    /// Whether the peer URLs use TLS.
+    pub has_peer_tls: bool,
+    /// The certificate that the control API presents to the members.
+    pub identity: Option<KeyPair>,
+}
+
+impl DevCluster {
+    pub(super) fn resolve(settings: &Settings) -> Result<Self, String> {
+        let members = settings.within("members")?;
+        if !(1..=MEMBERS_MAX).contains(&members) {
+            return Err(format!(
+                "--members={members} must be between 1 and {MEMBERS_MAX}"
+            ));
+        }
+        let is_shared = |name: &&str| !matches!(*name, "dev" | "members") && !is_per_member(name);
+        let shared = settings.given_names().filter(is_shared);
+        let key_pair = |prefix: &str| {
+            let certificate = settings.text(&format!("{prefix}cert-file"));
+            (!certificate.is_empty()).then(|| KeyPair {
+                certificate: certificate.into(),
+                key: settings.text(&format!("{prefix}key-file")).into(),
+            })
+        };
+        Ok(Self {
+            members,
+            flags: shared
+                .map(|name| format!("--{name}={}", settings.get(name)))
+                .collect(),
+            has_client_tls: key_pair("").is_some() || settings.is_on("auto-tls"),
+            has_peer_tls: key_pair("peer-").is_some() || settings.is_on("peer-auto-tls"),
+            identity: key_pair(""),
+        })
+    }
+}
+
 /// Rejects the flags that contradict `--dev`.
 pub(super) fn check(settings: &Settings) -> Result<(), ConfigError> {
     for name in settings.given_names() {
@@ -53,7 +100,10 @@ pub(super) fn check(settings: &Settings) -> Result<(), ConfigError> {
                 "prints its URL on standard output"
             }
             "initial-cluster-state" if value == "new" => continue,
-            _ if is_about_other_members(name) => "always starts a new single-member cluster",
+            _ if is_about_other_members(name) => "always starts a new cluster",
+            _ if settings.is_given("members") && is_per_member(name) => {
+                "assigns names and addresses when --members is set"
+            }
             _ => continue,
         };
         return Err(ConfigError::fatal(format!(
@@ -61,6 +111,10 @@ pub(super) fn check(settings: &Settings) -> Result<(), ConfigError> {
         )));
     }
     Ok(())
+}
+
+fn is_per_member(flag: &str) -> bool {
+    matches!(flag, "name" | "peer-proxies") || flag.ends_with("-urls")
 }
 
 fn is_about_other_members(flag: &str) -> bool {

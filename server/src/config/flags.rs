@@ -87,6 +87,20 @@ pub(super) const COMMANDS: &[Flag] = &[
         "Start a disposable single-member cluster on free ports, print its URL, and exit with the parent process. Environment variables are ignored.",
     ),
     flag(
+        "members",
+        "1",
+        Uint,
+        Honored,
+        "With --dev, run this many members (1 to 7) as separate processes, and also print the URL of a control API that injects faults.",
+    ),
+    flag(
+        "peer-proxies",
+        "",
+        Text,
+        Honored,
+        "TCP proxies through which to reach peers, as PEER_URL=PROXY_URL pairs. Set by --members, to inject partitions.",
+    ),
+    flag(
         "config-file",
         "",
         Text,
@@ -244,6 +258,9 @@ Usage:
 
   batond --dev [flags]
     Start a server for development and tests, with temporary data, and print its URL.
+
+  batond --dev --members 3 [flags]
+    Start a cluster for failover tests, and print its endpoints and the URL of its control API.
 
   batond inspect <data-dir> [--entries]
     Print the Raft vote, log and applied state of a data directory as JSON.

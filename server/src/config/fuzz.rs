@@ -25,7 +25,7 @@ pub fn file(text: &str) {
 fn check(loaded: Result<Action, ConfigError>) {
     match loaded {
         Err(refusal) => assert!(!refusal.message.is_empty()),
-        Ok(Action::Print(_) | Action::Version(_)) => {}
+        Ok(Action::Print(_) | Action::Version(_) | Action::Supervise(_)) => {}
         Ok(Action::Serve(config)) => {
             let times = [
                 config.heartbeat_interval,

@@ -34,7 +34,7 @@ pub use advertised::is_same_address;
 pub use bootstrap::{Bootstrap, BootstrapMember, cluster_id, member_id};
 pub use compaction::{AutoCompaction, Compaction};
 pub use data_checks::DataChecks;
-pub use dev::Dev;
+pub use dev::{Dev, DevCluster};
 pub use discovery::{Discovery, Registry};
 pub use first_start::{FirstStart, InitialClusterState};
 pub use gates::Feature;
@@ -210,6 +210,8 @@ pub enum Action {
     Version(String),
     /// Start a member.
     Serve(Box<Config>),
+    /// Start a development cluster of several processes.
+    Supervise(DevCluster),
 }
 
 /// Returns the short usage text.
@@ -234,6 +236,9 @@ fn load_with(
     match settings::read(args, env, read_file)? {
         Request::Help => Ok(Action::Print(flags::help())),
         Request::Version => Ok(Action::Version(version())),
+        Request::Start(settings) if settings.is_given("members") => DevCluster::resolve(&settings)
+            .map(Action::Supervise)
+            .map_err(invalid_config),
         Request::Start(settings) => resolve(settings)
             .map(|config| Action::Serve(Box::new(config)))
             .map_err(invalid_config),

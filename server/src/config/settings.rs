@@ -187,6 +187,10 @@ pub(super) fn read(
     let is_dev = from_args.is_on("dev");
     if is_dev {
         dev::check(&from_args)?;
+    } else if from_args.is_given("members") {
+        return Err(ConfigError::usage(
+            "--members requires --dev: use --initial-cluster for a permanent cluster",
+        ));
     }
     let path = from_args.given.remove("config-file");
     let mut settings = match path.as_deref().or_else(|| config_file_of(env)) {

@@ -1,5 +1,6 @@
 //! The process side of `--dev`: the temporary data directory, the URL on standard output, and exiting with the parent.
 
+use std::error::Error;
 use std::fs::DirBuilder;
 use std::future::pending;
 use std::io::{self, Write};
@@ -7,10 +8,13 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use baton_client::{Identity, Tls};
+use baton_dev_cluster::Options;
+use baton_dev_cluster::member::Program;
 use rustix::process::{Pid, getppid};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::config::Url;
+use crate::config::{DevCluster, Url};
 
 /// Interval between checks of the parent process.
 const PARENT_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,23 +63,56 @@ impl DevProcess {
 
     /// Resolves when the parent process has exited or the terminal has closed.
     pub(super) async fn until_orphaned(&self) {
-        // Polled, because `PR_SET_PDEATHSIG` already fires when the parent's spawning thread exits.
-        let parent_exited = async {
-            while getppid() == self.parent {
-                tokio::time::sleep(PARENT_INTERVAL).await;
-            }
-        };
-        let hung_up = async {
-            match signal(SignalKind::hangup()) {
-                Ok(mut hangup) => drop(hangup.recv().await),
-                Err(_) => pending().await,
-            }
-        };
-        tokio::select! {
-            () = parent_exited => tracing::info!("the parent process has exited; shutting down"),
-            () = hung_up => tracing::info!(signal = "SIGHUP", "received signal; shutting down"),
-        }
+        until_orphaned(self.parent).await;
     }
+}
+
+async fn until_orphaned(parent: Option<Pid>) {
+    // Polled, because `PR_SET_PDEATHSIG` already fires when the parent's spawning thread exits.
+    let parent_exited = async {
+        while getppid() == parent {
+            tokio::time::sleep(PARENT_INTERVAL).await;
+        }
+    };
+    let hung_up = async {
+        match signal(SignalKind::hangup()) {
+            Ok(mut hangup) => drop(hangup.recv().await),
+            Err(_) => pending().await,
+        }
+    };
+    tokio::select! {
+        () = parent_exited => tracing::info!("the parent process has exited; shutting down"),
+        () = hung_up => tracing::info!(signal = "SIGHUP", "received signal; shutting down"),
+    }
+}
+
+/// Runs `--dev --members N`. The members are child processes of this executable.
+pub(super) fn supervise(cluster: DevCluster) -> Result<(), Box<dyn Error>> {
+    let orphaned = until_orphaned(getppid());
+    let read = |path: &Path| {
+        std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    };
+    let identity = match &cluster.identity {
+        Some(files) => Some(Identity {
+            certificates: read(&files.certificate)?,
+            key: read(&files.key)?,
+        }),
+        None => None,
+    };
+    let program = Program::new(std::env::current_exe()?);
+    let options = Options {
+        program: cluster.flags.into_iter().fold(program, Program::flag),
+        members: cluster.members,
+        client_tls: cluster.has_client_tls.then(|| Tls {
+            identity,
+            // The server is a running child process on loopback, and no flag has to name its CA.
+            insecure_skip_verify: true,
+            ..Tls::default()
+        }),
+        has_peer_tls: cluster.has_peer_tls,
+    };
+    let result = baton_dev_cluster::run(options, Box::pin(orphaned));
+    result.map_err(|error| format!("{error:#}").into())
 }
 
 /// Prints the client URL as the first line of standard output. A closed pipe does not stop the server.

@@ -67,6 +67,13 @@ pub fn main(built: &str) -> ExitCode {
             fit_to_memory(&mut config);
             serve(*config, built)
         }
+        Ok(Action::Supervise(cluster)) => match dev::supervise(cluster) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                let _ = writeln!(io::stderr(), "cannot run the development cluster: {error}");
+                ExitCode::FAILURE
+            }
+        },
         Err(ConfigError {
             message,
             is_usage: true,

@@ -32,6 +32,7 @@ const FRAME_BYTES_MAX: usize = 512 << 20;
 pub struct GrpcNet {
     connector: Connector,
     round_trip_max: Duration,
+    proxies: Arc<BTreeMap<String, String>>,
     channels: Arc<Mutex<BTreeMap<(String, TrafficClass), Channel>>>,
 }
 
@@ -69,8 +70,16 @@ impl GrpcNet {
         Self {
             connector: Connector::new(round_trip_max, tls),
             round_trip_max,
+            proxies: Arc::default(),
             channels: Arc::default(),
         }
+    }
+
+    /// Sets the URLs to dial in place of some peer URLs.
+    #[must_use]
+    pub fn with_proxies(mut self, proxies: BTreeMap<String, String>) -> Self {
+        self.proxies = Arc::new(proxies);
+        self
     }
 
     fn channel(&self, url: &str, load: TrafficClass) -> io::Result<Channel> {
@@ -79,7 +88,8 @@ impl GrpcNet {
             return Ok(channel.clone());
         }
         let (interval, patience) = load.keep_alive(self.round_trip_max);
-        let (connector, uri) = self.connector.to(url)?;
+        let dialed = self.proxies.get(url).map_or(url, String::as_str);
+        let (connector, uri) = self.connector.to(dialed)?;
         let endpoint = Endpoint::from(uri)
             // Allow for the TLS handshake, which takes up to two more round trips.
             .connect_timeout(3 * self.round_trip_max)

@@ -2,7 +2,7 @@
 //!
 //! `BATON_DIFF_REQUESTS` sets the number of requests per seed, and `BATON_DIFF_SEED` replaces the default seeds with one other.
 //! `BATON_DIFF_SUBJECT` names another server to test instead of Baton. The long run is
-//! `BATON_DIFF_REQUESTS=100000 cargo test --release -p batond --test differential -- --nocapture`.
+//! `BATON_DIFF_REQUESTS=100000 cargo test --release -p batond --test differential -- --ignored --nocapture`.
 #![allow(
     clippy::print_stderr,
     reason = "a test prints its seed and what it compared"
@@ -16,7 +16,7 @@ mod request;
 mod streams;
 
 use baton_test_cluster::process::Program;
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::{baton, etcd};
 use lockstep::Tamper;
 
 /// One odd and one even seed, which run Baton without and with its value cache.
@@ -33,27 +33,17 @@ fn subject(seed: u64) -> Program {
     if let Ok(path) = std::env::var("BATON_DIFF_SUBJECT") {
         return Program::new(path);
     }
-    let batond = Program::new(env!("CARGO_BIN_EXE_batond"));
+    let batond = baton();
     match seed % 2 {
         0 => batond,
         _ => batond.flag("--value-cache-bytes=0"),
     }
 }
 
-/// Returns the installed etcd, or skips the test.
-fn installed_etcd() -> Option<Program> {
-    let etcd = Program::installed_etcd();
-    if etcd.is_none() {
-        skip("etcd is not installed");
-    }
-    etcd
-}
-
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn baton_responds_to_random_requests_like_etcd() {
-    let Some(etcd) = installed_etcd() else {
-        return;
-    };
+    let etcd = etcd();
     let seeds = env_number("BATON_DIFF_SEED").map_or(SEEDS.to_vec(), |seed| vec![seed]);
     let requests = env_number("BATON_DIFF_REQUESTS").unwrap_or(3_000) as usize;
     for difference in intended::INTENDED {
@@ -78,10 +68,9 @@ async fn baton_responds_to_random_requests_like_etcd() {
 
 /// Both servers are etcd, so the only difference is the injected one.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn every_injected_difference_is_detected() {
-    let Some(etcd) = installed_etcd() else {
-        return;
-    };
+    let etcd = etcd();
     for tamper in [
         Tamper::Count,
         Tamper::LostEvent,

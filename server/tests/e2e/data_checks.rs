@@ -230,7 +230,9 @@ async fn a_diverged_member_can_be_forced_to_continue_alone() {
     std::fs::write(member.data_directory().join("diverged"), "").unwrap();
     member.start().expect("a start");
     member.ended(TIMEOUT).await.expect("an exit");
-    cluster.members[..2].iter_mut().for_each(Member::kill);
+    cluster.members[..2]
+        .iter_mut()
+        .for_each(|member| member.kill());
     let member = &mut cluster.members[2];
     let forced = member.start_with(&["--force-new-cluster".to_owned()]);
     forced.expect("a start");

@@ -26,7 +26,7 @@ async fn form(cluster: &mut Cluster, flags: &[String]) {
 }
 
 fn ports(members: &[Member]) -> Vec<(&'static str, u16)> {
-    let ports = members.iter().map(Member::peer_port);
+    let ports = members.iter().map(|member| member.peer_port());
     ports.map(|port| ("localhost", port)).collect()
 }
 

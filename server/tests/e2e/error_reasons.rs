@@ -130,6 +130,7 @@ async fn the_reason_tells_whether_a_login_would_help() {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn only_a_call_that_is_rejected_at_once_is_unavailable() {
     let mut fixture = Fixture::of(3).await;
     let (member, others) = fixture.cluster.members.split_first_mut().expect("members");
@@ -137,7 +138,7 @@ async fn only_a_call_that_is_rejected_at_once_is_unavailable() {
     let in_progress = http_reason(member, "/v1/queue/take", REQUIRE_LEADER, wait);
     let lose_quorum = async {
         until_queue_len(&fixture.clients[0], "baton.recipes/queue/q/line", 1).await;
-        others.iter_mut().for_each(Member::kill);
+        others.iter_mut().for_each(|member| member.kill());
     };
     assert_eq!(tokio::join!(in_progress, lose_quorum).0, "OUTCOME_UNKNOWN");
 

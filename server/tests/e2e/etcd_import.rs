@@ -12,7 +12,8 @@ use baton_proto::etcdserverpb::auth_client::AuthClient;
 use baton_test_cluster::client::Client;
 use baton_test_cluster::etcdctl::Etcdctl;
 use baton_test_cluster::process::{Cluster, Member, Program};
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::find;
+use baton_test_cluster::programs::{etcd, tool};
 use tempfile::TempDir;
 
 use crate::baton;
@@ -33,13 +34,15 @@ struct Servers {
     links: TempDir,
 }
 
+/// Returns etcd's tool for restoring a backup, which was `etcdctl` before etcd 3.5.
+fn restore_tool() -> PathBuf {
+    find("etcdutl").unwrap_or_else(|| tool("etcdctl"))
+}
+
 impl Servers {
-    /// Configures `count` members. Skips the test if there is no etcd.
-    fn new(count: usize, flags: &[&str]) -> Option<Self> {
-        let Some(etcd) = Program::installed_etcd() else {
-            skip("etcd is not installed");
-            return None;
-        };
+    /// Configures `count` members.
+    fn new(count: usize, flags: &[&str]) -> Self {
+        let etcd = etcd();
         let links = tempfile::tempdir().expect("a directory");
         let program = Program::new(links.path().join("server"));
         let flags = flags.iter().chain(&["--strict-reconfig-check=false"]);
@@ -50,13 +53,13 @@ impl Servers {
             links,
         };
         servers.install(&servers.etcd);
-        Some(servers)
+        servers
     }
 
-    async fn start(count: usize, flags: &[&str]) -> Option<Self> {
-        let mut servers = Self::new(count, flags)?;
+    async fn start(count: usize, flags: &[&str]) -> Self {
+        let mut servers = Self::new(count, flags);
         servers.serve(&[]).await;
-        Some(servers)
+        servers
     }
 
     fn install(&self, program: &Path) {
@@ -215,11 +218,10 @@ async fn dump_all(cluster: &Cluster, compacted: i64) -> Vec<Vec<String>> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_cluster_with_users_leases_and_history_is_migrated_in_place() {
     let flags = ["--snapshot-count=20", "--bcrypt-cost=4"];
-    let Some(mut servers) = Servers::start(3, &flags).await else {
-        return;
-    };
+    let mut servers = Servers::start(3, &flags).await;
     let client = servers.client();
     for n in 0..30 {
         let key = format!("k/{}", n % 7);
@@ -250,7 +252,11 @@ async fn a_cluster_with_users_leases_and_history_is_migrated_in_place() {
         member.start_with(&owned(&[MIGRATE])).expect("start");
         until_logged(member, WAITING).await;
     }
-    servers.cluster.members.iter_mut().for_each(Member::kill);
+    servers
+        .cluster
+        .members
+        .iter_mut()
+        .for_each(|member| member.kill());
     servers.serve(&[MIGRATE]).await;
     assert_eq!(dump_all(&servers.cluster, 12).await, before);
     authenticate(&client.channel(), "reader").await;
@@ -261,17 +267,20 @@ async fn a_cluster_with_users_leases_and_history_is_migrated_in_place() {
     until("a full comparison", compared).await;
     assert!(!logs(&servers).contains(r#""result":"diverged""#));
 
-    servers.cluster.members.iter_mut().for_each(Member::kill);
+    servers
+        .cluster
+        .members
+        .iter_mut()
+        .for_each(|member| member.kill());
     servers.serve(&[]).await;
     assert_eq!(dump_all(&servers.cluster, 12).await, before);
     assert!(servers.etcd_files() == files, "etcd's files have changed");
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn after_a_rollback_baton_does_not_serve_its_stale_data() {
-    let Some(mut servers) = Servers::new(1, &[]) else {
-        return;
-    };
+    let mut servers = Servers::new(1, &[]);
     let wal = servers.cluster.directory().join("wal");
     let wal_flag = format!("--wal-dir={}", wal.display());
     let client = servers.client();
@@ -306,10 +315,9 @@ async fn after_a_rollback_baton_does_not_serve_its_stale_data() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_member_that_lost_its_identity_does_not_import_over_its_own_data() {
-    let Some(mut servers) = Servers::start(1, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(1, &[]).await;
     servers.swap().await;
     servers.serve(&[MIGRATE]).await;
     servers.stop().await;
@@ -318,10 +326,9 @@ async fn a_member_that_lost_its_identity_does_not_import_over_its_own_data() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_migrated_member_that_is_reset_to_etcds_files_does_not_import_again() {
-    let Some(mut servers) = Servers::start(3, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(3, &[]).await;
     servers.swap().await;
     let original = servers.etcd_files();
     servers.serve(&[MIGRATE]).await;
@@ -339,10 +346,9 @@ async fn a_migrated_member_that_is_reset_to_etcds_files_does_not_import_again() 
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_running_etcd_and_a_directory_without_etcd_are_refused() {
-    let Some(servers) = Servers::start(1, &[]).await else {
-        return;
-    };
+    let servers = Servers::start(1, &[]).await;
     let other = Cluster::new(&baton().flag(MIGRATE), 1).expect("a cluster");
     let refusal = startup_error(other.members[0].command()).await;
     assert!(refusal.contains("has no member/snap/db"), "{refusal}");
@@ -352,10 +358,9 @@ async fn a_running_etcd_and_a_directory_without_etcd_are_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_database_that_lacks_a_committed_put_or_lease_is_refused() {
-    let Some(mut servers) = Servers::start(1, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(1, &[]).await;
     let database = servers.path(0, "member/snap/db");
     for is_put in [true, false] {
         servers.stop().await;
@@ -377,13 +382,16 @@ async fn a_database_that_lacks_a_committed_put_or_lease_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_write_that_a_killed_etcd_acknowledged_is_not_lost() {
     // The database is written only at a clean stop.
-    let Some(mut servers) = Servers::start(3, &["--backend-batch-interval=1h"]).await else {
-        return;
-    };
+    let mut servers = Servers::start(3, &["--backend-batch-interval=1h"]).await;
     servers.client().put("k", "v").await.expect("a put");
-    servers.cluster.members.iter_mut().for_each(Member::kill);
+    servers
+        .cluster
+        .members
+        .iter_mut()
+        .for_each(|member| member.kill());
     servers.install(baton().path());
     for member in &mut servers.cluster.members {
         member.start_with(&owned(&[MIGRATE])).expect("start");
@@ -397,10 +405,9 @@ async fn a_write_that_a_killed_etcd_acknowledged_is_not_lost() {
 
 /// etcd 3.4 does not save its applied index for any of these requests.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn requests_that_changed_no_key_do_not_prevent_a_migration() {
-    let Some(mut servers) = Servers::start(1, &["--bcrypt-cost=4"]).await else {
-        return;
-    };
+    let mut servers = Servers::start(1, &["--bcrypt-cost=4"]).await;
     let client = servers.client();
     let mut auth = AuthClient::new(client.channel());
     add_user(&mut auth, "user", None).await;
@@ -425,10 +432,9 @@ async fn requests_that_changed_no_key_do_not_prevent_a_migration() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_write_without_quorum_does_not_prevent_a_migration() {
-    let Some(mut servers) = Servers::start(3, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(3, &[]).await;
     let leader = servers.cluster.leader().await.expect("a leader");
     for at in [(leader + 1) % 3, (leader + 2) % 3] {
         let follower = &mut servers.cluster.members[at];
@@ -443,10 +449,9 @@ async fn a_write_without_quorum_does_not_prevent_a_migration() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn members_with_different_states_refuse_and_a_survivor_can_be_forced() {
-    let Some(mut servers) = Servers::start(3, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(3, &[]).await;
     let behind = &mut servers.cluster.members[2];
     behind.terminate().await.expect("a clean stop");
     servers.cluster.ready().await.expect("a leader");
@@ -463,10 +468,9 @@ async fn members_with_different_states_refuse_and_a_survivor_can_be_forced() {
 
 /// A quorum of empty members would elect the importing one, even if that member lagged behind the others in etcd.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn members_without_etcd_data_do_not_confirm_a_migration() {
-    let Some(mut servers) = Servers::start(3, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(3, &[]).await;
     servers.swap().await;
     let [importing, others @ ..] = &mut servers.cluster.members[..] else {
         unreachable!("the cluster has members");
@@ -483,10 +487,9 @@ async fn members_without_etcd_data_do_not_confirm_a_migration() {
 
 /// They would form a second quorum with the same cluster ID.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn members_that_a_forced_survivor_removed_refuse_to_migrate() {
-    let Some(mut servers) = Servers::start(3, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(3, &[]).await;
     servers.swap().await;
     let [survivor, removed, _] = &mut servers.cluster.members[..] else {
         unreachable!("the cluster has three members");
@@ -499,10 +502,9 @@ async fn members_that_a_forced_survivor_removed_refuse_to_migrate() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn added_and_updated_members_and_learners_keep_their_ids_and_roles() {
-    let Some(mut servers) = Servers::start(1, &[]).await else {
-        return;
-    };
+    let mut servers = Servers::start(1, &[]).await;
     let mut cluster = servers.client().cluster();
     let add = |url| pb::MemberAddRequest {
         peer_ur_ls: vec![url],
@@ -548,12 +550,11 @@ async fn added_and_updated_members_and_learners_keep_their_ids_and_roles() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quorum() {
     let source = start_cluster(&baton(), 1).await;
-    let restore = Program::installed("BATON_ETCDUTL", "etcdctl");
-    let (Some(etcdctl), Some(restore)) = (Etcdctl::installed(&source.urls()), restore) else {
-        return skip("etcdctl is not installed");
-    };
+    let restore = restore_tool();
+    let etcdctl = Etcdctl::installed(&source.urls());
     let revision = source.members[0].client().put("k", "v").await.unwrap();
     let backup = source.directory().join("backup.db").display().to_string();
     let saved = etcdctl.run(&["snapshot", "save", &backup]).await;
@@ -587,12 +588,11 @@ async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quo
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn a_backup_that_etcd_restored_next_to_batons_data_is_not_ignored() {
     let mut cluster = start_cluster(&baton(), 1).await;
-    let Some(etcdctl) = Etcdctl::installed(&cluster.urls()) else {
-        return skip("etcdctl is not installed");
-    };
-    let restore = Program::installed("BATON_ETCDUTL", "etcdctl").expect("etcdctl");
+    let etcdctl = Etcdctl::installed(&cluster.urls());
+    let restore = restore_tool();
     let backup = cluster.directory().join("backup.db").display().to_string();
     let saved = etcdctl.run(&["snapshot", "save", &backup]).await;
     saved.expect("a backup");

@@ -2,20 +2,17 @@
 
 use baton_test_cluster::etcdctl::Etcdctl;
 use baton_test_cluster::process::Cluster;
-use baton_test_cluster::skip;
 
 use crate::baton;
 use crate::support::{stable_leader, start_cluster};
 
 /// Covers the commands that dial each endpoint separately.
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_accepts_urls_as_endpoints() {
     let mut cluster = start_cluster(&stable_leader(), 3).await;
     let urls = cluster.urls();
-    let Some(etcdctl) = Etcdctl::installed(&urls) else {
-        skip("etcdctl is not installed");
-        return;
-    };
+    let etcdctl = Etcdctl::installed(&urls);
     let commands: [&[&str]; 7] = [
         &["endpoint", "status"],
         &["endpoint", "status", "--cluster"],
@@ -49,13 +46,11 @@ async fn etcdctl_accepts_urls_as_endpoints() {
 
 /// etcdctl sends the socket path as `:authority`, where it is not valid.
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_accepts_a_unix_socket_as_an_endpoint() {
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let socket = format!("unix://{}/b.sock", cluster.directory().display());
-    let Some(etcdctl) = Etcdctl::installed(&[&socket]) else {
-        skip("etcdctl is not installed");
-        return;
-    };
+    let etcdctl = Etcdctl::installed(&[&socket]);
     let listen = format!("--listen-client-urls={},{socket}", cluster.members[0].url());
     cluster.members[0].start_with(&[listen]).expect("start");
     cluster.ready().await.expect("wait until ready");

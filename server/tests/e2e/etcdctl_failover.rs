@@ -5,8 +5,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Program};
-use baton_test_cluster::skip;
+use baton_test_cluster::process::Cluster;
+use baton_test_cluster::programs::tool;
 use bytes::Bytes;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -148,12 +148,9 @@ async fn revoke_lease_in(cluster: &Cluster, key: &str) {
 }
 
 /// Checks that contenders acquire one at a time in FIFO order while each holder is killed. The Raft leader is killed together
-/// with the second holder, whose lease expires if `wait_for_expiry` is set. All other leases are revoked.
-async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: bool) {
-    let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
-        skip("etcdctl is not installed");
-        return;
-    };
+/// with the second holder, whose lease expires. All other leases are revoked.
+async fn each_holds_in_turn(prefix: &str, arguments: &[&str]) {
+    let etcdctl = tool("etcdctl");
     let mut cluster = start_cluster(&baton(), 3).await;
     let mut contenders = Contenders::start(&etcdctl, &cluster, prefix, arguments).await;
     let queue = queue_keys(&cluster, prefix).await;
@@ -175,7 +172,7 @@ async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: b
         } else {
             contenders.kill(number).await;
         }
-        if turn != 1 || !wait_for_expiry {
+        if turn != 1 {
             revoke_lease_in(&cluster, &key).await;
         }
         holder = Some(number);
@@ -185,13 +182,14 @@ async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: b
 /// The Go client abandons a lease after a TTL without a renewal, and renewals need a leader. So the TTL covers several
 /// elections, even on a busy machine.
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_lock_has_one_holder_at_a_time_in_fifo_order() {
-    each_holds_in_turn("job/", &["lock", "--ttl=10", "job"], true).await;
+    each_holds_in_turn("job/", &["lock", "--ttl=10", "job"]).await;
 }
 
-/// `etcdctl elect` has a fixed TTL of 60 s, so the test waits for the expiry only with `BATON_SLOW_TESTS=1`.
+/// `etcdctl elect` has a fixed TTL of 60 s, so this test is idle for a minute.
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_elect_has_one_leader_at_a_time_in_fifo_order() {
-    let wait = std::env::var_os("BATON_SLOW_TESTS").is_some();
-    each_holds_in_turn("post/", &["elect", "post", "me"], wait).await;
+    each_holds_in_turn("post/", &["elect", "post", "me"]).await;
 }

@@ -1,7 +1,6 @@
 //! The JSON gateway to the gRPC services.
 
-use baton_test_cluster::process::Program;
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::etcd;
 use futures_util::{SinkExt, StreamExt};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -90,11 +89,9 @@ fn values(page: &Page) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn responses_match_etcd() {
-    let Some(etcd) = Program::installed_etcd() else {
-        skip("etcd is not installed");
-        return;
-    };
+    let etcd = etcd();
     let ours = start_cluster(&baton(), 1).await;
     let theirs = start_cluster(&etcd, 1).await;
     for (path, body) in EXCHANGES {

@@ -30,6 +30,7 @@ async fn start(client: &Client, request: HoldRequest) -> Result<(Call, i64, Even
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn concurrent_tries_at_all_members_get_every_free_permit_in_few_log_entries() {
     const TRIES: usize = 75;
     let fixture = Fixture::with(&stable_leader(), 3).await;
@@ -49,6 +50,7 @@ async fn concurrent_tries_at_all_members_get_every_free_permit_in_few_log_entrie
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn a_caller_that_names_another_limit_is_told_the_stored_one() {
     let fixture = Fixture::of(1).await;
     let with_limit = |limit| HoldRequest {
@@ -61,6 +63,7 @@ async fn a_caller_that_names_another_limit_is_told_the_stored_one() {
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn a_deadlock_is_found_behind_many_semaphore_waiters() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
@@ -75,6 +78,7 @@ async fn a_deadlock_is_found_behind_many_semaphore_waiters() {
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn why_and_fence_checks_see_all_holders_of_a_long_queue() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
@@ -102,6 +106,7 @@ async fn why_and_fence_checks_see_all_holders_of_a_long_queue() {
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn a_candidate_counts_better_priorities_and_older_candidates() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();

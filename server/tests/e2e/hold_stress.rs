@@ -67,6 +67,7 @@ async fn can_hold(client: &Client, requests: impl Iterator<Item = HoldRequest>) 
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn cancelled_holds_leak_no_leases_locks_permits_or_jobs() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();

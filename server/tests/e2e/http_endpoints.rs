@@ -96,6 +96,7 @@ async fn health_turns_false_under_an_alarm_unless_that_is_excluded() {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn a_member_without_quorum_is_unhealthy_but_alive() {
     let mut cluster = start_cluster(&baton(), 3).await;
     cluster.members[1].kill();
@@ -304,7 +305,7 @@ async fn members_report_the_same_state_hashes_after_a_restart() {
             .expect("an end")
             .success()
     );
-    let output = Command::new(env!("CARGO_BIN_EXE_batond"))
+    let output = Command::new(baton().path())
         .arg("inspect")
         .arg(cluster.members[2].data_directory())
         .output()

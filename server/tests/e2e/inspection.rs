@@ -155,7 +155,7 @@ async fn the_overview_reports_a_lost_quorum_and_the_members_that_are_down() {
         until("a healthy cluster has no problems", is_healthy).await;
     }
     let members = &mut fixture.cluster.members;
-    members[1..].iter_mut().for_each(Member::kill);
+    members[1..].iter_mut().for_each(|member| member.kill());
     let down = |at: usize| format!("WARNING MEMBER_UNREACHABLE {}", members[at].name());
     let expected = ["CRITICAL NO_QUORUM -".to_owned(), down(1), down(2)];
     assert_eq!(Api(&members[0], "").problems().await, expected);

@@ -4,8 +4,8 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Member, Program, free_port, poll_again};
-use baton_test_cluster::skip;
+use baton_test_cluster::process::{Cluster, Member, free_port, poll_again};
+use baton_test_cluster::programs::etcd;
 use batond::storage::RealDisk;
 use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
@@ -76,11 +76,9 @@ async fn member_and_cluster_ids_are_the_same_after_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn ids_are_those_etcd_computes_from_the_same_flags() {
-    let Some(etcd) = Program::installed_etcd() else {
-        skip("etcd is not installed");
-        return;
-    };
+    let etcd = etcd();
     let mut cluster = start_single().await;
     let ours = ids(&cluster.members[0]).await;
     cluster.members[0].kill();

@@ -1,18 +1,17 @@
 //! End-to-end tests of the `batond` process, with real sockets and signals.
 //!
-//! `BATON_TEST_SUBJECT` names another server to test, such as etcd, to check that a test expects etcd's behaviour.
-#![allow(
-    clippy::print_stderr,
-    reason = "a test says when it is skipped and what it measured"
-)]
+//! `BATON_BATOND` names another server to test, such as etcd, to check that a test expects etcd's behaviour.
+#![allow(clippy::print_stderr, reason = "a test reports what it measured")]
 
 mod capabilities;
 mod certificate_rotation;
 mod contract;
 mod data_checks;
+mod dev_cluster;
 mod dev_mode;
 mod disaster_recovery;
 mod discovery;
+mod durability;
 mod election_service;
 mod error_reasons;
 mod etcd_import;
@@ -34,6 +33,7 @@ mod jobs;
 mod jobs_next;
 mod jobs_policy;
 mod jobs_waiting;
+mod leases;
 mod lifecycle;
 mod lock_service;
 mod malformed_requests;
@@ -44,6 +44,7 @@ mod observe_election;
 mod overload;
 mod packaging;
 mod permission_changes;
+mod processes;
 mod queue_management;
 mod quotas;
 mod rate_and_once;
@@ -63,12 +64,4 @@ mod wait_queue_stress;
 mod watch;
 mod write_guards;
 
-use baton_test_cluster::process::Program;
-
-/// The server under test.
-fn baton() -> Program {
-    match std::env::var_os("BATON_TEST_SUBJECT") {
-        Some(path) => Program::new(path),
-        None => Program::new(env!("CARGO_BIN_EXE_batond")),
-    }
-}
+use baton_test_cluster::programs::baton;

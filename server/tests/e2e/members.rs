@@ -196,7 +196,8 @@ async fn assert_no_second_cluster(cluster: &mut Cluster, flags: impl Fn(&Member)
     assert_exits_with(cluster, 2, "has already served in this cluster").await;
     wipe(cluster, 1);
     for member in &mut cluster.members[1..] {
-        member.start_with(&flags(member)).expect("start");
+        let flags = flags(member);
+        member.start_with(&flags).expect("start");
     }
     for member in &cluster.members[1..] {
         until_logged(member, "have no quorum").await;

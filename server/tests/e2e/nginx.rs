@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use baton_test_cluster::process::{Member, Program, free_port};
-use baton_test_cluster::skip;
+use baton_test_cluster::process::{Member, free_port};
+use baton_test_cluster::programs::tool;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -22,12 +22,9 @@ struct Nginx {
 }
 
 impl Nginx {
-    /// Starts nginx in front of `member`. Returns `None` if it is not installed.
-    async fn start(member: &Member) -> Option<Self> {
-        let Some(nginx) = Program::installed("NGINX", "nginx") else {
-            skip("nginx is not installed");
-            return None;
-        };
+    /// Starts nginx in front of `member`.
+    async fn start(member: &Member) -> Self {
+        let nginx = tool("nginx");
         let (directory, port) = (tempfile::tempdir().expect("a directory"), free_port());
         let (root, address) = (directory.path().display(), member.address());
         let temp = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
@@ -49,11 +46,11 @@ impl Nginx {
         let process = command.kill_on_drop(true).spawn().expect("nginx starts");
         let listens = async || TcpStream::connect(("127.0.0.1", port)).await.is_ok();
         until("nginx listens", listens).await;
-        Some(Self {
+        Self {
             port,
             _process: process,
             _directory: directory,
-        })
+        }
     }
 
     /// Sends a request and reads until the response contains `text`. Returns the open connection.
@@ -79,11 +76,10 @@ impl Nginx {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn each_kind_of_stream_delivers_its_first_response_while_it_is_open() {
     let fixture = Fixture::with(&baton().flag("--enable-v2"), 1).await;
-    let Some(nginx) = Nginx::start(&fixture.cluster.members[0]).await else {
-        return;
-    };
+    let nginx = Nginx::start(&fixture.cluster.members[0]).await;
     nginx
         .expect(
             "POST /v1/election/observe",
@@ -114,6 +110,7 @@ async fn each_kind_of_stream_delivers_its_first_response_while_it_is_open() {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn the_host_allowlist_sees_the_name_of_the_upstream() {
     for (allowed, text) in [
         (UPSTREAM, "held"),
@@ -121,9 +118,7 @@ async fn the_host_allowlist_sees_the_name_of_the_upstream() {
     ] {
         let program = baton().flag(format!("--host-whitelist={allowed}"));
         let fixture = Fixture::with(&program, 1).await;
-        let Some(nginx) = Nginx::start(&fixture.cluster.members[0]).await else {
-            return;
-        };
+        let nginx = Nginx::start(&fixture.cluster.members[0]).await;
         nginx
             .expect("POST /v1/hold", r#"{"lock": "a"}"#, text)
             .await;

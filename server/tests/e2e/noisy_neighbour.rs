@@ -200,11 +200,13 @@ async fn locks_survive_comparisons(members: usize, success: Vec<pb::RequestOp>) 
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn holders_on_every_member_keep_their_locks_while_a_heavy_write_is_applied() {
     locks_survive_comparisons(3, vec![put("k/result".to_owned(), 0)]).await;
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn holders_keep_their_locks_while_a_heavy_read_delays_writes() {
     locks_survive_comparisons(1, Vec::new()).await;
 }

@@ -116,6 +116,7 @@ async fn an_observer_on_another_member_sees_each_leader_its_value_and_a_vacancy(
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn an_observer_starts_with_the_leader_and_repeats_it_as_a_keepalive() {
     let fixture = Fixture::of(1).await;
     let leader = Some(campaign(fixture.client(), "a").await);

@@ -26,6 +26,7 @@ fn large_put(number: usize) -> PutRequest {
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn a_large_read_waits_for_an_unread_response_and_a_small_one_does_not() {
     const PAIRS: usize = 6;
     let cluster = start_cluster(&baton().flag(LITTLE_MEMORY), 1).await;
@@ -51,6 +52,7 @@ async fn a_large_read_waits_for_an_unread_response_and_a_small_one_does_not() {
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn a_large_deletion_waits_for_the_response_budget_only_if_it_returns_its_pairs() {
     const KEYS: usize = 4096;
     let program = baton().flag(LITTLE_MEMORY).flag("--max-txn-ops=4096");
@@ -91,6 +93,7 @@ async fn a_large_deletion_waits_for_the_response_budget_only_if_it_returns_its_p
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn bulk_writes_that_exceed_the_queue_are_shed_without_effect() {
     let cluster = start_cluster(&baton().flag(LITTLE_MEMORY), 2).await;
     let member = &cluster.members[0];

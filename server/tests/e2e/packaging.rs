@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::{Cluster, Program};
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::etcd;
 use batond::config::{self, Action};
 use serde_json::Value;
 
@@ -47,11 +47,9 @@ async fn the_packaged_settings_start_a_member() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn the_packaged_settings_start_an_etcd() {
-    match Program::installed_etcd() {
-        Some(etcd) => starts_as_packaged(&etcd).await,
-        None => skip("etcd is not installed"),
-    }
+    starts_as_packaged(&etcd()).await;
 }
 
 #[test]

@@ -7,7 +7,6 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use baton_proto::{etcdserverpb as pb, mvccpb};
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::Cluster;
-use baton_test_cluster::skip;
 use bytes::Bytes;
 
 use crate::baton;
@@ -46,10 +45,7 @@ async fn opens(name: &str) {
     tar.arg("-xzf")
         .arg(archive)
         .current_dir(cluster.directory());
-    match tar.status() {
-        Ok(status) => assert!(status.success(), "tar: {status}"),
-        Err(error) => return skip(format!("cannot run tar: {error}")),
-    }
+    assert!(tar.status().expect("tar runs").success());
     let unpacked = |name: String| cluster.directory().join(name);
     let expected = std::fs::read_to_string(unpacked(format!("expected-{name}.txt")));
     let expected = expected.expect("the expected contents");

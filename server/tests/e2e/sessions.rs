@@ -295,6 +295,7 @@ async fn a_drain_is_reported_and_carries_over_to_the_next_registration() {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn keepalives_list_the_jobs_that_the_session_claims() {
     let fixture = Fixture::of(1).await;
     let (mut baton, session) = (

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::etcdctl::Etcdctl;
 use baton_test_cluster::process::{Cluster, free_port, poll_again};
-use baton_test_cluster::skip;
 use batond::config::{self, Action};
 use batond::tls::Tls;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -183,10 +182,7 @@ async fn put_and_get(cluster: &Cluster, flags: &[String]) {
         .iter()
         .map(|member| format!("https://{}", member.address()))
         .collect();
-    let Some(etcdctl) = Etcdctl::installed(&urls) else {
-        skip("etcdctl is not installed");
-        return;
-    };
+    let etcdctl = Etcdctl::installed(&urls);
     let run = async |command: &[&str]| {
         let flags = flags.iter().map(String::as_str);
         let arguments: Vec<&str> = flags.chain(command.iter().copied()).collect();
@@ -272,6 +268,7 @@ async fn a_cluster_works_with_auto_tls() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn client_certificates_authenticate_users() {
     let authority = Authority::new().expect("a CA");
     let certify = |name| {
@@ -292,10 +289,7 @@ async fn client_certificates_authenticate_users() {
     ];
     cluster.members[0].start_with(&flags).expect("start");
     cluster.members[0].serves().await.expect("wait until ready");
-    let Some(etcdctl) = Etcdctl::installed(&[&url]) else {
-        skip("etcdctl is not installed");
-        return;
-    };
+    let etcdctl = Etcdctl::installed(&[&url]);
     let run = async |who: &Identity, command: &str| {
         let flags = [
             flag("cacert", authority.certificate()),

@@ -1,11 +1,11 @@
 //! A rolling upgrade under load: clients fail over, and no acknowledged write or held lock is lost.
 //!
-//! `BATON_BEFORE` names the batond of the previous release; `.ci/run` sets it. Without it, the test is a rolling restart of the
-//! current build.
+//! `BATON_BEFORE` names the batond of the previous release; `.ci/run` sets it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use baton_client::{Client, Credentials, Error, Get, Options, Put};
@@ -110,7 +110,12 @@ async fn upgrade_under_load(has_users: bool) {
     let directory = tempfile::tempdir().expect("a directory");
     let link = directory.path().join("batond");
     let current = baton().path().to_owned();
-    let previous = std::env::var_os("BATON_BEFORE").map_or(current.clone(), Into::into);
+    let previous = PathBuf::from(
+        std::env::var_os("BATON_BEFORE")
+            .expect("set BATON_BEFORE to the batond of the last release"),
+    );
+    let [old, new] = [&previous, &current].map(|path| std::fs::read(path).expect("a batond"));
+    assert!(old != new, "BATON_BEFORE names the batond under test");
     symlink(&previous, &link).expect("a link");
     let program = Program::new(&link).flag("--bcrypt-cost=4");
     let mut cluster = start_cluster(&program, 3).await;
@@ -167,11 +172,13 @@ async fn upgrade_under_load(has_users: bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs the last release"]
 async fn a_rolling_upgrade_under_load_loses_nothing() {
     upgrade_under_load(false).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the last release"]
 async fn a_rolling_upgrade_with_authentication_loses_nothing() {
     upgrade_under_load(true).await;
 }

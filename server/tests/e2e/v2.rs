@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::{etcd, tool};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -233,11 +233,9 @@ fn random_request(random: &mut SmallRng) -> Sent {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn v2_responses_match_etcd() {
-    let Some(etcd) = Program::installed_etcd() else {
-        skip("etcd is not installed");
-        return;
-    };
+    let etcd = etcd();
     let ours = Cluster::start(&with_v2(baton()).flag("--bcrypt-cost=4"), 1).await;
     let theirs = Cluster::start(&with_v2(etcd), 1).await;
     let (ours, theirs) = (ours.expect("Baton starts"), theirs.expect("etcd starts"));
@@ -293,11 +291,9 @@ async fn v2_responses_match_etcd() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_works_with_the_v2_api() {
-    let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
-        skip("etcdctl is not installed");
-        return;
-    };
+    let etcdctl = tool("etcdctl");
     let cluster = start_cluster(&with_v2(baton()), 1).await;
     let run = |command: &str| {
         let output = Command::new(&etcdctl)

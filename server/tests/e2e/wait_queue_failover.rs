@@ -4,8 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use baton_proto::v3lockpb::LockResponse;
-use baton_test_cluster::process::Program;
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::tool;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::Instant;
@@ -126,11 +125,9 @@ async fn wait_queues_survive_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn lock_rpcs_and_etcdctl_share_one_wait_queue() {
-    let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
-        skip("etcdctl is not installed");
-        return;
-    };
+    let etcdctl = tool("etcdctl");
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let first = grant(client, 600).await;
@@ -194,7 +191,7 @@ async fn handoff_delays(members: usize) -> Vec<Duration> {
 }
 
 #[tokio::test]
-#[ignore = "measures: run it with --ignored --nocapture, and BATON_TEST_SUBJECT as a release build"]
+#[ignore = "measures: run it with --ignored --nocapture, and BATON_BATOND as a release build"]
 async fn measure_handoff_latency_after_lease_expiry() {
     for members in [1, 3] {
         let mut late = handoff_delays(members).await;

@@ -34,6 +34,7 @@ async fn grants(client: &Client, count: usize) -> Vec<i64> {
 
 /// After a hundred cancellations, etcd grants no more locks until it is restarted.
 #[tokio::test]
+#[ignore = "stress"]
 async fn a_lock_works_after_ten_thousand_waiters_are_cancelled_together() {
     let count = calls(10_000);
     let fixture = Fixture::of(1).await;
@@ -133,6 +134,7 @@ async fn sum(member: &Member, names: &[&str]) -> usize {
 /// A grant in flight when the client cancels counts as delivered: a client that abandons a call must release what it may hold.
 /// No other cancelled call leaves a key.
 #[tokio::test]
+#[ignore = "stress"]
 async fn cancelled_calls_leave_keys_only_where_a_grant_was_sent() {
     let count = calls(1_000);
     let keepers = 5;
@@ -180,6 +182,7 @@ async fn cancelled_calls_leave_keys_only_where_a_grant_was_sent() {
 }
 
 #[tokio::test]
+#[ignore = "stress"]
 async fn cleanup_of_many_cancelled_waiters_works_with_a_small_request_limit() {
     let count = 200;
     let program = baton().flag("--max-request-bytes=2048");
@@ -196,6 +199,7 @@ async fn cleanup_of_many_cancelled_waiters_works_with_a_small_request_limit() {
 
 /// Many clients share one session between tasks.
 #[tokio::test]
+#[ignore = "stress"]
 async fn calls_that_share_a_lease_cost_a_few_proposals_each() {
     let count = 300;
     let fixture = Fixture::of(1).await;

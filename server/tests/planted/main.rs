@@ -50,10 +50,6 @@ fn with_paused_clock<T>(future: impl Future<Output = T>) -> T {
 /// Has every member publish its feature level, which authentication and sessions need.
 async fn publish_feature_levels(cluster: &Cluster) {
     for id in 1..=MEMBERS {
-        let take = || cluster.members.lock().get_mut(&id)?.node.take();
-        let node = take().expect("the member is running");
-        node.serve_ready(&cluster.options(id, 1)).await;
-        let mut members = cluster.members.lock();
-        members.get_mut(&id).expect("a member").node = Some(node);
+        cluster.publish(&cluster.options(id, 1)).await;
     }
 }

@@ -5,7 +5,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use baton_test_cluster::process::{Cluster, Member, poll_again};
+use baton_test_cluster::programs::baton;
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -64,7 +65,7 @@ async fn write_until_killed(member: &mut Member, value_bytes: usize) -> BTreeSet
 }
 
 async fn assert_recovers(point: &str, value_bytes: usize) {
-    let program = Program::new(env!("CARGO_BIN_EXE_batond"))
+    let program = baton()
         .flag("--snapshot-count=20")
         .flag("--snapshot-catchup-entries=5");
     let mut cluster = Cluster::start(&program, 1)

@@ -1,6 +1,6 @@
 //! Tests of the mutants in server schedules.
 
-#[path = "../schedules/scenario.rs"]
+#[path = "../simulation/schedules/scenario.rs"]
 mod scenario;
 
 use batond::base::chaos::Mutant;

@@ -110,6 +110,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Has a member publish its attributes, which include its feature level.
+    pub async fn publish(&self, options: &NodeOptions) {
+        let id = options.identity.member_id;
+        let take = || self.members.lock().get_mut(&id)?.node.take();
+        let node = take().expect("the member is running");
+        node.serve_ready(options).await;
+        let mut members = self.members.lock();
+        members.get_mut(&id).expect("a member").node = Some(node);
+    }
+
     /// Simulates a power loss on one member.
     pub async fn crash(&self, id: u64) {
         self.compare_hashes();

@@ -483,13 +483,13 @@ async fn write(shared: Arc<Shared>, mut socket: OwnedWriteHalf) {
 #[cfg(test)]
 mod tests {
     use baton_proto::etcdserverpb as pb;
-    use baton_test_cluster::process::{Cluster, Program};
+    use baton_test_cluster::process::Cluster;
 
     use super::*;
 
     #[tokio::test]
     async fn multi_frame_messages_are_reassembled_and_rejections_are_errors() {
-        let server = Cluster::start(&Program::built_baton(), 1).await;
+        let server = Cluster::start(&baton_test_cluster::programs::baton(), 1).await;
         let server = server.expect("a server");
         let connection = Connection::open(&server.urls()[0])
             .await

@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use baton_client::{Client, Credentials, Identity, Options, Tls, authpb};
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::programs::find;
 use clap::Args;
 
 use crate::usage::Usage;
@@ -41,7 +42,9 @@ pub fn batond(path: Option<&Path>) -> Result<Program> {
 
 /// Returns the server at `path`, or else the installed etcd.
 pub fn etcd(path: Option<&Path>) -> Result<Program> {
-    let program = path.map(Program::new).or_else(Program::installed_etcd);
+    let program = path
+        .map(Program::new)
+        .or_else(|| find("etcd").map(Program::new));
     program.context("etcd is not installed; give the second server with --b")
 }
 

@@ -4,12 +4,12 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use baton_test_cluster::process::Program;
+use baton_test_cluster::programs::baton;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Signals a running comparison, and returns the server processes and directories that remain.
 fn left_after(signal: Signal) -> Vec<PathBuf> {
-    let server = Program::built_baton();
+    let server = baton();
     let directory = tempfile::tempdir().unwrap();
     // Read at run time: rustc runs under a shell wrapper, which drops variables whose names contain a hyphen.
     let program = std::env::var_os("CARGO_BIN_EXE_baton-bench").expect("cargo runs this");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::driver::*;
+use crate::conformance::driver::*;
 
 /// The server's URL.
 pub struct Cli(pub String);

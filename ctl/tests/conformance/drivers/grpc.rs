@@ -9,8 +9,8 @@ use baton_proto::v1::{
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use crate::driver::*;
-use crate::harness::until_keys;
+use crate::conformance::driver::*;
+use crate::conformance::harness::until_keys;
 
 pub struct Grpc {
     baton: BatonClient<Channel>,

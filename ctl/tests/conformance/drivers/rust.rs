@@ -8,7 +8,7 @@ use baton_recipes::{
     self as recipes, Barrier, CountdownLatch, Failed, Group, LossReason, Service, Session,
 };
 
-use crate::driver::*;
+use crate::conformance::driver::*;
 
 pub struct Library {
     client: Client,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use baton_client::Get;
 
 use super::job_queue::job;
-use crate::driver::{Call::*, Ending, Error, NewJob, Resource::*, text};
-use crate::harness::Test;
+use crate::conformance::driver::{Call::*, Ending, Error, NewJob, Resource::*, text};
+use crate::conformance::harness::Test;
 
 /// The interfaces that reject a name: the Rust library (`R`), gRPC (`G`) and the command line (`C`). `*` is an ordinary name.
 #[rustfmt::skip]

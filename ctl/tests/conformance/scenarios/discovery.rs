@@ -4,8 +4,8 @@ use baton_proto::v1::{self as pb, baton_client::BatonClient, hold_request::What}
 use baton_recipes::{Service, Status};
 use tonic::transport::Channel;
 
-use crate::driver::{Call::*, Error, Resource::*};
-use crate::harness::Test;
+use crate::conformance::driver::{Call::*, Error, Resource::*};
+use crate::conformance::harness::Test;
 
 fn service(t: &Test) -> Service {
     Service::new(&t.store, &t.name).unwrap()

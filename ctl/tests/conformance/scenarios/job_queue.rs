@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use crate::driver::{Call::*, Ending, Error, NewJob, Resource, Resource::*, failure_reason};
-use crate::harness::Test;
+use crate::conformance::driver::{
+    Call::*, Ending, Error, NewJob, Resource, Resource::*, failure_reason,
+};
+use crate::conformance::harness::Test;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const ONE_ATTEMPT: Resource = RetriedJob(1, Duration::from_millis(1));

@@ -7,8 +7,8 @@ use baton_proto::v1::{
 };
 use baton_recipes::Session;
 
-use crate::driver::{Call::*, Error, Resource, Resource::*, TTL, list};
-use crate::harness::Test;
+use crate::conformance::driver::{Call::*, Error, Resource, Resource::*, TTL, list};
+use crate::conformance::harness::Test;
 use crate::support::{LONG_TIMEOUT, background::Background};
 
 /// Checks that each waiter fails when its lease is revoked, although the holder does nothing.

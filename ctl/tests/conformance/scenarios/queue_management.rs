@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::job_queue::job;
-use crate::driver::{
+use crate::conformance::driver::{
     Call::*, Ending, Error, NewJob, Policy, Resource, Resource::*, failure_reason,
 };
-use crate::harness::Test;
+use crate::conformance::harness::Test;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const ONE_ATTEMPT: Resource = RetriedJob(1, Duration::from_millis(1));

@@ -5,8 +5,8 @@ use baton_recipes::Cache;
 use baton_test_cluster::process::Cluster;
 use futures_util::future::join_all;
 
-use crate::driver::{Call::*, Resource::*, list, text};
-use crate::harness::Test;
+use crate::conformance::driver::{Call::*, Resource::*, list, text};
+use crate::conformance::harness::Test;
 use crate::support::{background::Background, lose_disk, single};
 
 /// Replaces the one old value under `c/` with two new ones by resetting the server. `next` returns a follower's next state.

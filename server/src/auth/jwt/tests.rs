@@ -94,6 +94,7 @@ fn a_public_key_verifies_but_cannot_sign() {
 
 /// rcgen cannot generate P-521 keys.
 #[test]
+#[ignore = "needs openssl"]
 fn es512_works_with_the_key_files_of_openssl() {
     let files = Files::new();
     let path = |name: &str| format!("{}/{name}", files.0.path().display());

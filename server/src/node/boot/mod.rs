@@ -189,7 +189,8 @@ pub async fn start(
     let load = |settings| Tls::load_for_peers(settings, background.clone());
     let peer_tls = config.peer_tls.as_ref().map(load).transpose();
     let peer_tls = peer_tls.map_err(BootError::Tls)?;
-    let net = GrpcNet::new(config.election_timeout, peer_tls.clone());
+    let net = GrpcNet::new(config.election_timeout, peer_tls.clone())
+        .with_proxies(config.addresses.peer_proxies.clone());
     let wal_dir = config.wal_dir.as_deref();
     restore::import(&config.data_dir, wal_dir).await?;
     etcd_import::run(config, &net, peer_tls.as_ref()).await?;

@@ -6,8 +6,7 @@ use std::process::Stdio;
 
 use baton_proto::v1::HoldRequest;
 use baton_proto::v1::hold_response::Event;
-use baton_test_cluster::process::Program;
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::tool;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -83,10 +82,8 @@ fn block(page: &str, language: &Language, text: &str) -> String {
 /// Runs an example with a pause in place of the first line that contains `critical`. During the pause a competing client must not
 /// acquire the lock `name`, and after the program has ended the lock must be free.
 async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, name: &str) {
-    for tool in language.tools {
-        if Program::installed(&tool.to_uppercase(), tool).is_none() {
-            return skip(format!("{tool} is not installed"));
-        }
+    for name in language.tools {
+        tool(name);
     }
     let example = block(page, language, critical);
     let replaced = example.lines().find(|line| line.contains(critical));
@@ -140,26 +137,31 @@ async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, 
 }
 
 #[tokio::test]
+#[ignore = "needs curl and jq"]
 async fn the_shell_example_of_the_hold_page_excludes_a_competitor() {
     excludes_a_competitor(HOLD_PAGE, &SHELL, "the lock is held", "deploy").await;
 }
 
 #[tokio::test]
+#[ignore = "needs python3"]
 async fn the_pasted_python_request_excludes_a_competitor() {
     excludes_a_competitor(PASTED_EXAMPLES, &PYTHON, "the lock is held", "deploy").await;
 }
 
 #[tokio::test]
+#[ignore = "needs node"]
 async fn the_pasted_javascript_request_excludes_a_competitor() {
     excludes_a_competitor(PASTED_EXAMPLES, &JAVASCRIPT, "the lock is held", "deploy").await;
 }
 
 #[tokio::test]
+#[ignore = "needs python3"]
 async fn the_pasted_python_function_excludes_a_competitor() {
     excludes_a_competitor(PASTED_EXAMPLES, &PYTHON, "with token", "locks/orders/42").await;
 }
 
 #[tokio::test]
+#[ignore = "needs node"]
 async fn the_pasted_javascript_function_excludes_a_competitor() {
     excludes_a_competitor(
         PASTED_EXAMPLES,
@@ -171,6 +173,7 @@ async fn the_pasted_javascript_function_excludes_a_competitor() {
 }
 
 #[tokio::test]
+#[ignore = "needs go"]
 async fn the_pasted_go_function_excludes_a_competitor() {
     excludes_a_competitor(PASTED_EXAMPLES, &GO, "with token", "locks/orders/42").await;
 }

@@ -8,7 +8,7 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::error::Reason;
 use baton_proto::v1::hold_status::State;
 use baton_test_cluster::process::Program;
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::tool;
 
 use super::fixture::{LONG_TTL_MS, Session, baton, lock, reason};
 use crate::support::{Fixture, id_of, queued_leases, start_cluster, start_member, until};
@@ -93,11 +93,9 @@ async fn an_exhausted_quota_stops_acquisitions_but_not_renewals_or_releases() {
 }
 
 #[tokio::test]
+#[ignore = "needs batond-level-9"]
 async fn sessions_are_unsupported_until_the_last_member_is_upgraded() {
-    let Some(previous) = std::env::var_os("BATON_BEFORE") else {
-        skip("BATON_BEFORE does not name the previous release");
-        return;
-    };
+    let previous = tool("batond-level-9");
     let directory = tempfile::tempdir().expect("a directory");
     let link = directory.path().join("batond");
     symlink(previous, &link).expect("a link");

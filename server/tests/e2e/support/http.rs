@@ -28,12 +28,14 @@ pub async fn post(member: &Member, path: &str, headers: &str, body: &str) -> Pag
 
 /// Makes one HTTP/1.1 request and reads until the server closes the connection. Each line of `headers` ends with CRLF.
 pub async fn send(member: &Member, method: &str, path: &str, headers: &str, body: &str) -> Page {
-    let mut stream = TcpStream::connect(member.address())
-        .await
-        .expect("a connection");
+    send_to(&member.address(), method, path, headers, body).await
+}
+
+/// Like [`send`], for the server at `host:port`.
+pub async fn send_to(address: &str, method: &str, path: &str, headers: &str, body: &str) -> Page {
+    let mut stream = TcpStream::connect(address).await.expect("a connection");
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{headers}\r\n{body}",
-        member.address()
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\r\n{body}"
     );
     stream
         .write_all(request.as_bytes())

@@ -1,7 +1,5 @@
 //! Recovery tests with real processes and directories: a lost or corrupt state store, a damaged WAL, a full disk, a lagging member.
 
-mod processes;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,7 +7,7 @@ use std::process::{Command, Stdio};
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
-use baton_test_cluster::skip;
+use baton_test_cluster::programs::tool;
 use baton_test_cluster::watcher::Stream;
 use batond::storage::wal::{Driver, Log, LogOptions};
 use batond::storage::{DataDir, Identity, inspect};
@@ -19,11 +17,12 @@ use rand::{RngCore, SeedableRng};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tonic::Status;
 
-use processes::{Result, TIMEOUT, batond, retry, revision, status};
+use crate::baton;
+use crate::processes::{Result, TIMEOUT, retry, revision, status};
 
 /// A server that purges its Raft log as early as possible.
 fn eager_purge() -> Program {
-    batond()
+    baton()
         .flag("--snapshot-count=100")
         .flag("--snapshot-catchup-entries=10")
 }
@@ -154,7 +153,7 @@ fn first_segment(member: &Member) -> PathBuf {
 
 /// Returns the member's command without the `--initial-cluster*` flags.
 fn command_without_bootstrap_flags(member: &Member) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_batond"));
+    let mut command = Command::new(baton().path());
     let arguments = member.arguments().into_iter();
     command.args(arguments.filter(|flag| !flag.starts_with("--initial-cluster")));
     command
@@ -179,7 +178,7 @@ async fn assert_startup_fails(command: Command, parts: &[&str]) -> Result {
 
 /// Returns a single-member cluster that has some keys and was killed.
 async fn killed_single_member() -> Result<Cluster> {
-    let mut cluster = Cluster::start(&batond(), 1).await?;
+    let mut cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
     fill(&cluster.members[0], "key", 20).await?;
     cluster.members[0].kill();
     Ok(cluster)
@@ -198,14 +197,14 @@ async fn assert_restart_keeps_keys(cluster: &mut Cluster, damage: fn(&Member) ->
 
 #[tokio::test]
 async fn a_lost_state_is_rebuilt_from_the_log() -> Result {
-    let mut cluster = Cluster::start(&batond(), 1).await?;
+    let mut cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
     fill(&cluster.members[0], "key", 20).await?;
     assert_restart_keeps_keys(&mut cluster, remove_state).await
 }
 
 #[tokio::test]
 async fn a_corrupt_state_is_rebuilt_from_the_log() -> Result {
-    let mut cluster = Cluster::start(&batond(), 1).await?;
+    let mut cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
     fill(&cluster.members[0], "key", 20).await?;
     assert_restart_keeps_keys(&mut cluster, |member| {
         let states = in_member_dir(member, "state-");
@@ -216,7 +215,7 @@ async fn a_corrupt_state_is_rebuilt_from_the_log() -> Result {
 
 #[tokio::test]
 async fn a_single_member_with_a_lost_state_and_a_purged_log_advises_a_restore() -> Result {
-    let mut cluster = Cluster::start(&eager_purge(), 1).await?;
+    let mut cluster = Cluster::on_disk(&eager_purge(), 1)?.started().await?;
     fill_until_purged(&cluster.members[0]).await?;
     cluster.members[0].terminate().await?;
     remove_state(&cluster.members[0])?;
@@ -226,7 +225,7 @@ async fn a_single_member_with_a_lost_state_and_a_purged_log_advises_a_restore() 
 
 #[tokio::test]
 async fn a_single_member_with_a_purged_log_leaves_its_corrupt_state_untouched() -> Result {
-    let mut cluster = Cluster::start(&eager_purge(), 1).await?;
+    let mut cluster = Cluster::on_disk(&eager_purge(), 1)?.started().await?;
     fill_until_purged(&cluster.members[0]).await?;
     cluster.members[0].terminate().await?;
     let state = in_member_dir(&cluster.members[0], "state-").remove(0);
@@ -251,7 +250,7 @@ async fn a_partially_created_state_is_recreated() -> Result {
 
 #[tokio::test]
 async fn a_corrupt_state_is_kept_until_a_peer_has_replaced_it() -> Result {
-    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
+    let mut cluster = Cluster::on_disk(&eager_purge(), 3)?.started().await?;
     fill_until_purged(&cluster.members[2]).await?;
     for member in &mut cluster.members {
         member.kill();
@@ -275,7 +274,7 @@ async fn a_corrupt_state_is_kept_until_a_peer_has_replaced_it() -> Result {
 
 #[tokio::test]
 async fn a_lost_state_is_fetched_from_the_peers_recorded_in_the_data_directory() -> Result {
-    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
+    let mut cluster = Cluster::on_disk(&eager_purge(), 3)?.started().await?;
     fill_until_purged(&cluster.members[2]).await?;
     cluster.members[2].kill();
     remove_state(&cluster.members[2])?;
@@ -319,7 +318,7 @@ async fn a_single_member_starts_once_its_corrupt_identity_file_is_removed() -> R
 
 #[tokio::test]
 async fn an_interrupted_bootstrap_requires_the_same_flags() -> Result {
-    let cluster = Cluster::new(&batond(), 1)?;
+    let cluster = Cluster::on_disk(&baton(), 1)?;
     let mut data_dir = DataDir::open(cluster.members[0].data_directory())?;
     let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
     drop(log);
@@ -345,8 +344,8 @@ async fn a_data_directory_of_a_newer_format_is_rejected() -> Result {
 
 #[tokio::test]
 async fn a_second_process_on_the_same_data_directory_is_rejected() -> Result {
-    let one = Cluster::start(&batond(), 1).await?;
-    let two = Cluster::new(&batond(), 1)?;
+    let one = Cluster::on_disk(&baton(), 1)?.started().await?;
+    let two = Cluster::on_disk(&baton(), 1)?;
     let mut command = two.members[0].command();
     let data = one.members[0].data_directory();
     command.arg(format!("--data-dir={}", data.display()));
@@ -356,7 +355,7 @@ async fn a_second_process_on_the_same_data_directory_is_rejected() -> Result {
 #[tokio::test]
 async fn a_cluster_restarts_without_its_bootstrap_flags() -> Result {
     for count in [1, 3] {
-        let mut cluster = Cluster::start(&batond(), count).await?;
+        let mut cluster = Cluster::on_disk(&baton(), count)?.started().await?;
         fill(&cluster.members[0], "key", 5).await?;
         let before = hash(&cluster.members[0]).await?.hash;
         for member in &mut cluster.members {
@@ -387,7 +386,7 @@ async fn a_cluster_restarts_without_its_bootstrap_flags() -> Result {
 
 #[tokio::test]
 async fn a_member_that_lost_its_data_directory_cannot_rejoin_under_its_id() -> Result {
-    let mut cluster = Cluster::start(&batond(), 3).await?;
+    let mut cluster = Cluster::on_disk(&baton(), 3)?.started().await?;
     fill(&cluster.members[0], "key", 5).await?;
     cluster.members[2].kill();
     fs::remove_dir_all(cluster.members[2].data_directory())?;
@@ -398,7 +397,7 @@ async fn a_member_that_lost_its_data_directory_cannot_rejoin_under_its_id() -> R
 
 #[tokio::test]
 async fn a_member_that_never_started_joins_late() -> Result {
-    let mut cluster = Cluster::new(&batond(), 3)?;
+    let mut cluster = Cluster::on_disk(&baton(), 3)?;
     cluster.members[0].start()?;
     cluster.members[1].start()?;
     cluster.ready().await?;
@@ -443,7 +442,7 @@ async fn assert_every_revision_once(
 
 #[tokio::test]
 async fn a_lagging_member_catches_up_by_snapshot_and_its_watchers_miss_nothing() -> Result {
-    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
+    let mut cluster = Cluster::on_disk(&eager_purge(), 3)?.started().await?;
     let behind = (cluster.leader().await? + 1) % 3;
     let writer = (behind + 1) % 3;
     let first = revision(&cluster.members[writer].client()).await? + 1;
@@ -461,7 +460,7 @@ async fn a_lagging_member_catches_up_by_snapshot_and_its_watchers_miss_nothing()
 
 #[tokio::test]
 async fn a_member_that_was_stalled_while_the_log_was_purged_keeps_its_watchers() -> Result {
-    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
+    let mut cluster = Cluster::on_disk(&eager_purge(), 3)?.started().await?;
     let behind = (cluster.leader().await? + 1) % 3;
     let writer = (behind + 1) % 3;
     let first = revision(&cluster.members[writer].client()).await? + 1;
@@ -481,7 +480,7 @@ async fn a_member_that_was_stalled_while_the_log_was_purged_keeps_its_watchers()
 
 #[tokio::test]
 async fn repeated_defragmentation_does_not_grow_the_state_store() -> Result {
-    let mut cluster = Cluster::start(&batond(), 1).await?;
+    let mut cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
     let value = vec![b'x'; 100_000];
     for number in 0..80 {
         let client = cluster.members[0].client();
@@ -503,19 +502,16 @@ async fn repeated_defragmentation_does_not_grow_the_state_store() -> Result {
 }
 
 /// Runs the member under `strace` with injected fsync errors until it exits, restarts it, and checks that no acknowledged write is
-/// lost. Returns false if `strace` is not installed.
-async fn restart_after_failed_fsync(cluster: &mut Cluster, strace_args: &[String]) -> Result<bool> {
-    let Some(strace) = Program::installed("BATON_STRACE", "strace") else {
-        skip("strace is not installed");
-        return Ok(false);
-    };
+/// lost.
+async fn restart_after_failed_fsync(cluster: &mut Cluster, strace_args: &[String]) -> Result {
+    let strace = tool("strace");
     let member = &mut cluster.members[0];
     let mut process = tokio::process::Command::new(strace)
         .args(["-f", "-qq", "-o", "/dev/null"])
         .args(strace_args)
-        .arg(env!("CARGO_BIN_EXE_batond"))
+        .arg(baton().path())
         .args(member.arguments())
-        .stderr(Stdio::null())
+        .stderr(fs::File::create(member.log_file())?)
         .kill_on_drop(true)
         .spawn()?;
     let client = member.client();
@@ -537,12 +533,13 @@ async fn restart_after_failed_fsync(cluster: &mut Cluster, strace_args: &[String
     member.start()?;
     cluster.ready().await?;
     assert!(count_keys(&cluster.members[0].client()).await? >= acknowledged);
-    Ok(true)
+    Ok(())
 }
 
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn a_failed_wal_fsync_stops_the_process_and_loses_no_acknowledged_write() -> Result {
-    let mut cluster = Cluster::new(&batond(), 1)?;
+    let mut cluster = Cluster::on_disk(&baton(), 1)?;
     let wal_fault = [
         "-e",
         "trace=fdatasync",
@@ -554,8 +551,9 @@ async fn a_failed_wal_fsync_stops_the_process_and_loses_no_acknowledged_write() 
 }
 
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn the_state_store_is_rewritten_after_a_failed_fsync() -> Result {
-    let mut cluster = Cluster::new(&eager_purge(), 1)?;
+    let mut cluster = Cluster::on_disk(&eager_purge(), 1)?;
     let state = |number| {
         let data = cluster.members[0].data_directory();
         data.join(format!("member/state-{number}"))
@@ -570,10 +568,9 @@ async fn the_state_store_is_rewritten_after_a_failed_fsync() -> Result {
         // Opening the store issues the first three.
         "inject=fsync:error=EIO:when=4+".to_owned(),
     ];
-    if restart_after_failed_fsync(&mut cluster, &state_fault).await? {
-        assert!(!before.exists());
-        assert!(after.exists());
-    }
+    restart_after_failed_fsync(&mut cluster, &state_fault).await?;
+    assert!(!before.exists());
+    assert!(after.exists());
     Ok(())
 }
 
@@ -590,29 +587,25 @@ const RUN_TWICE_ON_SMALL_DISK: &str = r#"
 "#;
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_full_disk_stops_the_process_and_loses_no_acknowledged_write() -> Result {
-    let cluster = Cluster::new(&batond(), 1)?;
+    let cluster = Cluster::on_disk(&baton(), 1)?;
     let member = &cluster.members[0];
     let status = cluster.directory().join("status");
     fs::create_dir_all(member.data_directory())?;
-    let spawned = Command::new("unshare")
+    let mut process = Command::new("unshare")
         .args(["--mount", "sh", "-c", RUN_TWICE_ON_SMALL_DISK, "sh"])
         .args([&member.data_directory(), &status])
-        .arg(env!("CARGO_BIN_EXE_batond"))
+        .arg(baton().path())
         .args(member.arguments())
-        .stderr(Stdio::null())
-        .spawn();
-    let Ok(mut process) = spawned else {
-        skip("unshare is not installed");
-        return Ok(());
-    };
+        .stderr(fs::File::create(member.log_file())?)
+        .spawn()?;
     let client = member.client();
     let mut acknowledged = 0;
     let found = async {
         while !status.exists() {
             if let Some(ended) = process.try_wait()? {
-                assert_ne!(ended.code(), Some(0));
-                return anyhow::Ok(None);
+                anyhow::bail!("the script ended early ({ended}): {}", member.log_tail());
             }
             let put = client.put(format!("key{acknowledged}"), vec![b'x'; 100_000]);
             match put.await {
@@ -623,15 +616,12 @@ async fn a_full_disk_stops_the_process_and_loses_no_acknowledged_write() -> Resu
         while client.revision().await.is_err() {
             poll_again().await;
         }
-        Ok(Some(count_keys(&client).await?))
+        count_keys(&client).await
     };
     let found = tokio::time::timeout(TIMEOUT, found).await;
     process.kill()?;
     process.wait()?;
-    let Some(found) = found?? else {
-        skip("mounting is not allowed");
-        return Ok(());
-    };
+    let found = found??;
     assert_eq!(fs::read_to_string(&status)?.trim(), "1");
     assert!(found >= acknowledged, "{found} of {acknowledged}");
     Ok(())
@@ -646,22 +636,19 @@ const RUN_WITH_FULL_SHM: &str = r#"
 "#;
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_member_survives_a_full_dev_shm_and_a_defragmentation_on_a_full_disk() -> Result {
-    let cluster = Cluster::new(&batond(), 1)?;
+    let cluster = Cluster::on_disk(&baton(), 1)?;
     let member = &cluster.members[0];
     let data = member.data_directory();
     fs::create_dir_all(&data)?;
-    let spawned = Command::new("unshare")
+    let mut process = Command::new("unshare")
         .args(["--mount", "sh", "-c", RUN_WITH_FULL_SHM, "sh"])
         .arg(&data)
-        .arg(env!("CARGO_BIN_EXE_batond"))
+        .arg(baton().path())
         .args(member.arguments())
-        .stderr(Stdio::null())
-        .spawn();
-    let Ok(mut process) = spawned else {
-        skip("unshare is not installed");
-        return Ok(());
-    };
+        .stderr(fs::File::create(member.log_file())?)
+        .spawn()?;
     let other = format!("/proc/{}/root{}/other", process.id(), data.display());
     let client = member.client();
     let defragment = async || {
@@ -670,8 +657,8 @@ async fn a_member_survives_a_full_dev_shm_and_a_defragmentation_on_a_full_disk()
     };
     let outcome = async {
         while client.revision().await.is_err() {
-            if process.try_wait()?.is_some() {
-                return anyhow::Ok(None);
+            if let Some(ended) = process.try_wait()? {
+                anyhow::bail!("the script ended early ({ended}): {}", member.log_tail());
             }
             poll_again().await;
         }
@@ -685,25 +672,19 @@ async fn a_member_survives_a_full_dev_shm_and_a_defragmentation_on_a_full_disk()
         fs::remove_file(&other)?;
         defragment().await?;
         put(&client, "key3", Bytes::new()).await?;
-        Ok(Some((refusal, count_keys(&client).await?)))
+        Ok((refusal, count_keys(&client).await?))
     };
     let outcome = tokio::time::timeout(TIMEOUT, outcome).await;
     process.kill()?;
-    let exit = process.wait()?;
-    let Some(outcome) = outcome?? else {
-        // `unshare` itself exits with 1, like a member that cannot start.
-        let may_unshare = Command::new("unshare").args(["--mount", "true"]).status()?;
-        assert!(exit.code() == Some(77) || !may_unshare.success(), "{exit}");
-        skip("mounting is not allowed");
-        return Ok(());
-    };
+    process.wait()?;
+    let outcome = outcome??;
     assert_eq!(outcome, (Some(tonic::Code::FailedPrecondition), 3));
     Ok(())
 }
 
 #[tokio::test]
 async fn disk_space_is_reclaimed_automatically_after_a_compaction() -> Result {
-    let mut cluster = Cluster::start(&batond(), 1).await?;
+    let mut cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
     let client = cluster.members[0].client();
     fill(&cluster.members[0], "older", 5).await?;
     // Random bytes are incompressible.

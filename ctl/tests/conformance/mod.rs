@@ -6,8 +6,6 @@
 
 mod driver;
 mod harness;
-#[path = "../support/mod.rs"]
-mod support;
 
 /// Defines scenarios and one test per scenario and driver. The first token is `all` or an explicit list of drivers, and
 /// `+ driver` adds one more. A comment says why a list leaves a driver out.
@@ -23,12 +21,19 @@ macro_rules! scenarios {
         scenarios!(@tests $name $drivers);
     )*};
     (@tests $name:ident [$($driver:ident),*]) => {
-        mod $name {$(
-            #[tokio::test]
-            async fn $driver() {
-                crate::harness::run(stringify!($driver), super::$name).await;
-            }
-        )*}
+        mod $name {
+            $(scenarios!(@test $name $driver);)*
+        }
+    };
+    (@test $name:ident rust_etcd) => {
+        scenarios!(@test $name rust_etcd #[ignore = "needs etcd"]);
+    };
+    (@test $name:ident $driver:ident $(#[$tier:meta])?) => {
+        #[tokio::test]
+        $(#[$tier])?
+        async fn $driver() {
+            crate::conformance::harness::run(stringify!($driver), super::$name).await;
+        }
     };
 }
 

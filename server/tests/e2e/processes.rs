@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::{Program, poll_again};
+use baton_test_cluster::process::poll_again;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -12,10 +12,6 @@ pub type Result<T = ()> = anyhow::Result<T>;
 
 /// Timeout for anything that must eventually happen.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-
-pub fn batond() -> Program {
-    Program::new(env!("CARGO_BIN_EXE_batond"))
-}
 
 /// Retries an idempotent call while the cluster is unavailable, for up to [`TIMEOUT`].
 pub async fn retry<T>(

@@ -1,9 +1,14 @@
 //! Scripted disk, network and client failures in a simulated cluster of five. Randomized campaigns are in `chaos-tests/sim/`.
 
 mod costs;
+mod feature_levels;
 mod holds;
+mod leadership;
+mod leases;
 mod schedules;
+#[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
+mod stalled_apply;
 
 use std::ops::Bound;
 use std::sync::Arc;

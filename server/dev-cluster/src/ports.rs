@@ -1,4 +1,4 @@
-//! Allocates loopback ports for servers that tests are about to start.
+//! Allocates loopback ports for servers that are about to start.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -34,7 +34,7 @@ impl Allocator {
     }
 }
 
-/// Returns an unused loopback TCP port that no other test is given, in this process or in another.
+/// Returns an unused loopback TCP port that no other caller is given, in this process or in another.
 ///
 /// # Panics
 /// If no port is available.

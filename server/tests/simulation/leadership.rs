@@ -1,8 +1,5 @@
 //! Simulation tests of elections, leadership transfer and availability during partitions, on five members.
 
-mod sim_cluster;
-mod stalled_apply;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -16,7 +13,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-use sim_cluster::{
+use crate::sim_cluster::{
     Cluster, ELECTION, MEMBERS, put_request, services, successor, with_cluster, with_seeds,
 };
 
@@ -275,7 +272,7 @@ fn forwarded_proposals_succeed_across_connection_resets() {
         };
         let (responses, ()) = tokio::join!(puts, resets);
         assert_eq!(responses, vec![Ok(()); keys.len()], "seed {seed}");
-        let written = sim_cluster::all_keys(&core).len();
+        let written = crate::sim_cluster::all_keys(&core).len();
         assert_eq!(written, keys.len());
     });
 }

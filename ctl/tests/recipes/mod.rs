@@ -2,34 +2,23 @@
 //!
 //! Behaviour that `batonctl` shares with other interfaces is tested in `conformance/`.
 
-#[path = "recipes/cron.rs"]
 mod cron;
-#[path = "recipes/debug_bundle.rs"]
 mod debug_bundle;
-#[path = "recipes/discovery.rs"]
 mod discovery;
-#[path = "recipes/input.rs"]
 mod input;
-#[path = "recipes/inspect.rs"]
 mod inspect;
-#[path = "recipes/monitoring.rs"]
 mod monitoring;
-#[path = "recipes/nested.rs"]
 mod nested;
-#[path = "recipes/queue_work.rs"]
 mod queue_work;
-#[path = "recipes/shard.rs"]
 mod shard;
-#[path = "recipes/shared_with_rpcs.rs"]
 mod shared_with_rpcs;
-mod support;
 
 use std::collections::BTreeSet;
 
+use crate::support::background::Background;
+use crate::support::partition;
+use crate::support::{Server, Tool, WARNING_TTL};
 use rustix::process::Signal;
-use support::background::Background;
-use support::proxy::Proxy;
-use support::{Server, Tool, WARNING_TTL};
 
 /// The conformance suite covers what these commands do.
 #[tokio::test]
@@ -187,7 +176,7 @@ async fn a_visibility_timeout_sends_sigterm_and_then_sigkill() {
 async fn the_warning_before_a_loss_names_the_kind_of_hold() {
     let server = Server::start().await;
     server.ctl("queue push q job").await;
-    let proxy = Proxy::start(server.address.clone()).await;
+    let proxy = server.cluster.members[0].proxy();
     let mut holders = Vec::new();
     for (held, take) in [
         ("permits", &["semaphore", "s"][..]),
@@ -195,11 +184,11 @@ async fn the_warning_before_a_loss_names_the_kind_of_hold() {
         ("job", &["queue", "pop", "q"]),
     ] {
         let command = [WARNING_TTL, "--", "sh", "-c", "echo began; exec sleep 600"];
-        let mut holder = Background::start(&proxy.address, &[take, &command].concat());
+        let mut holder = Background::start(&proxy.address(), &[take, &command].concat());
         assert_eq!(holder.line().await, "began");
         holders.push((held, holder));
     }
-    proxy.partition();
+    partition(&proxy);
     for (held, holder) in holders {
         let warning = format!("stopping the command before the {held} can be lost");
         holder.wait_for_stderr(&warning).await;

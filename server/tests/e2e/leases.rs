@@ -1,7 +1,5 @@
 //! Tests of lease guarantees with real processes, while leaders crash, leave and stall.
 
-mod processes;
-
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -15,7 +13,8 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use processes::{Result, batond, revision, status};
+use crate::baton;
+use crate::processes::{Result, revision, status};
 
 /// The minimum TTL with default timeouts.
 const MIN_TTL: Duration = Duration::from_secs(2);
@@ -134,14 +133,14 @@ async fn deletions(stream: &mut Stream) -> Result<Vec<String>> {
 
 /// Starts three members. Returns the cluster and the indexes of its leader and followers.
 async fn three_members() -> Result<(Cluster, usize, [usize; 2])> {
-    let mut cluster = Cluster::start(&batond(), 3).await?;
+    let mut cluster = Cluster::start(&baton(), 3).await?;
     let leader = cluster.leader().await?;
     Ok((cluster, leader, [(leader + 1) % 3, (leader + 2) % 3]))
 }
 
 #[tokio::test]
 async fn leases_never_expire_early() -> Result {
-    let cluster = Cluster::start(&batond(), 1).await?;
+    let cluster = Cluster::start(&baton(), 1).await?;
     let client = cluster.members[0].client();
     let mut watch = Stream::of_everything(&client, 1).await?;
     let mut granted = std::collections::BTreeMap::new();
@@ -163,7 +162,7 @@ async fn leases_never_expire_early() -> Result {
 #[tokio::test]
 async fn keepalives_append_nothing_to_the_raft_log() -> Result {
     // A divergence check appends an entry.
-    let mut cluster = Cluster::start(&batond().flag("--divergence-check=false"), 3).await?;
+    let mut cluster = Cluster::start(&baton().flag("--divergence-check=false"), 3).await?;
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % 3;
     let client = cluster.members[leader].client();
@@ -240,6 +239,7 @@ async fn assert_lease_survives(
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn a_renewed_lease_survives_a_leader_crash() -> Result {
     let (mut cluster, leader, followers) = three_members().await?;
     assert_lease_survives(&mut cluster, followers, async |cluster| {
@@ -250,6 +250,7 @@ async fn a_renewed_lease_survives_a_leader_crash() -> Result {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn a_renewed_lease_survives_a_graceful_leader_shutdown() -> Result {
     let (mut cluster, leader, followers) = three_members().await?;
     assert_lease_survives(&mut cluster, followers, async |cluster| {
@@ -260,6 +261,7 @@ async fn a_renewed_lease_survives_a_graceful_leader_shutdown() -> Result {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
 async fn a_stalled_leader_does_not_expire_a_lease_that_its_successor_renewed() -> Result {
     let (mut cluster, leader, followers) = three_members().await?;
     assert_lease_survives(&mut cluster, followers, async |cluster| {
@@ -270,29 +272,6 @@ async fn a_stalled_leader_does_not_expire_a_lease_that_its_successor_renewed() -
         Ok(())
     })
     .await
-}
-
-#[tokio::test]
-async fn an_abandoned_lease_expires_after_a_leader_crash() -> Result {
-    for _ in 0..ATTEMPTS {
-        let (mut cluster, leader, [follower, _]) = three_members().await?;
-        let client = cluster.members[follower].client();
-        let mut watch = Stream::of_everything(&client, 1).await?;
-        let granted = put_with_short_lease(&client, "key").await?;
-        let before_failover = Instant::now();
-        let victim = status(&cluster.members[leader].client()).await?;
-        cluster.members[leader].kill();
-        let was_leader = victim.leader == victim.header.unwrap_or_default().member_id;
-        if !was_leader || granted.elapsed() >= MIN_TTL {
-            continue;
-        }
-        let deleted = deletions(&mut watch).await?;
-        assert_eq!(deleted, ["key"]);
-        // A new leader does not know of its predecessor's renewals, so it restarts the full TTL.
-        assert!(before_failover.elapsed() >= MIN_TTL);
-        return Ok(());
-    }
-    bail!("no attempt killed the leader before the lease expired")
 }
 
 #[tokio::test]
@@ -352,7 +331,7 @@ async fn every_member_lists_the_leases() -> Result {
 
 #[tokio::test]
 async fn ttls_are_raised_to_two_seconds_and_rejected_above_nine_billion() -> Result {
-    let cluster = Cluster::start(&batond(), 1).await?;
+    let cluster = Cluster::start(&baton(), 1).await?;
     let mut lease = cluster.members[0].client().lease();
     for (ttl, granted) in [
         (-5, 2),

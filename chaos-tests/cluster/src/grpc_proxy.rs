@@ -50,6 +50,7 @@ struct Shared {
     cuts: watch::Sender<u64>,
 }
 
+/// A gRPC proxy in front of one server.
 #[derive(Clone)]
 pub struct Proxy {
     address: String,
@@ -74,6 +75,7 @@ impl Proxy {
         Self { address, shared }
     }
 
+    /// `host:port` of the proxy.
     pub fn address(&self) -> &str {
         &self.address
     }
