@@ -55,7 +55,9 @@ def _parser() -> argparse.ArgumentParser:
     add("--jobs", type=_positive, default=12, metavar="N", help="cases to run concurrently, each with all drivers (default: 12)")
     add("--no-build", action="store_true", help="use the drivers as they were last built")
     add("--keep-logs", action="store_true", help="keep the logs even if every case passes")
-    batond = os.environ.get("BATON_BATOND") or Path(os.environ.get("CARGO_TARGET_DIR") or SDK.parent / "target") / "debug/batond"
+    target = Path(os.environ.get("CARGO_TARGET_DIR") or SDK.parent / "target")
+    add("--logs", type=Path, default=target / "test-logs", metavar="DIR", help="directory for the logs (default: target/test-logs)")
+    batond = os.environ.get("BATON_BATOND") or target / "debug/batond"
     add(
         "--batond",
         type=Path,
@@ -96,7 +98,11 @@ def main() -> int:
             parser.error(f"{binary} does not exist: run `cargo build --workspace`, or pass --batond")
 
     plan = Plan(cases, options.drivers, binaries, options.secure, not (options.untimed or options.quick), options.jobs)
-    directory = Path(tempfile.mkdtemp(prefix="baton-conformance-"))
+    try:
+        options.logs.mkdir(parents=True, exist_ok=True)
+        directory = Path(tempfile.mkdtemp(prefix="conformance-", dir=options.logs.absolute()))
+    except OSError as error:
+        parser.error(f"cannot create a log directory: {error}; pass --logs")
     suite = Suite(plan, directory)
     try:
         asyncio.run(_run(plan, suite, directory, build=not options.no_build))

@@ -7,6 +7,7 @@ import ssl
 import uuid
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any
+from urllib.parse import urlsplit
 
 from .system import HOST
 from .waiting import PATIENCE, Failure, expect, now
@@ -99,6 +100,15 @@ class Api:
         for connections in self._idle:
             while connections:
                 connections.pop()[1].transport.abort()
+
+
+async def post(url: str, request: Json) -> Json:
+    """Sends a request once, on a new connection without TLS."""
+    target = urlsplit(url)
+    connection = await asyncio.open_connection(target.hostname, target.port)
+    with contextlib.closing(connection[1]):
+        response: Json = json.loads(b"".join([part async for part in _exchange(connection, target.path, request, {})]))
+    return response
 
 
 async def _exchange(connection: _Connection, path: str, request: Json, headers: dict[str, str]) -> AsyncGenerator[bytes, None]:

@@ -1,23 +1,27 @@
-"""A cluster of three members, and the faults that it can suffer."""
+"""A development cluster (`batond --dev --members 3`), and its control API."""
 
 import asyncio
+import contextlib
 import secrets
-import shutil
 import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from .api import Api
+from .api import BROKEN, Api, post
 from .clocks import WallClock, at_rate
-from .system import HOST, Process, execute, free_port
+from .system import HOST, Process, execute
 from .tls import Certificates
+from .waiting import PATIENCE, Failure, expect
 
 MEMBERS = range(3)
 USER = "app"
 #: The user's role covers the recipes whose names start with "KIND.", and the keys that start with `DATA_PREFIX`.
 RECIPE_KINDS = ("lock", "election", "queue", "shards")
 DATA_PREFIX = "data/"
+
+#: Longer than the cluster's own timeouts, whose errors name the member.
+_CONTROL_TIMEOUT = 3 * PATIENCE
 
 
 @dataclass(frozen=True)
@@ -39,16 +43,19 @@ class ClusterOptions:
 class Cluster:
     """Three members on loopback. With `certificates`, they require mutual TLS and a password."""
 
+    #: The members' client ports, and a client for them. Set by `start`.
+    ports: list[int]
+    api: Api
+
     def __init__(self, directory: Path, binaries: Binaries, certificates: Certificates | None, options: ClusterOptions) -> None:
         self.directory = directory
         self.binaries = binaries
         self.certificates = certificates
-        self.ports = [free_port() for _ in MEMBERS]
-        self.api = Api(self.ports, certificates.client_context("http/1.1") if certificates else None)
+        self.log = directory / "members.log"
         self.wall_clock = WallClock(directory / "clock")
         self._options = options
-        self._peer_ports = [free_port() for _ in MEMBERS]
-        self._processes: dict[int, Process] = {}
+        self._control_url = ""
+        self._cleanup = contextlib.AsyncExitStack()
         self._password = secrets.token_hex(8) if certificates or options.token_ttl else None
 
     def urls(self, ports: Sequence[int]) -> str:
@@ -66,7 +73,16 @@ class Cluster:
     async def start(self) -> None:
         self.directory.mkdir(parents=True)
         (self.directory / "jwt.key").write_text(secrets.token_hex(32))
-        await self.restart(*MEMBERS)
+        process = Process([self.binaries.batond, *self._flags()], self.log, self._clocks(), piped=True)
+        self._cleanup.push_async_callback(_shut_down, process)
+        output = await process.output()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_CONTROL_TIMEOUT):
+                endpoints, self._control_url = [(await output.readline()).decode().strip() for _ in range(2)]
+        expect(self._control_url, f"the cluster did not start; see {self.log}")
+        self.ports = [int(url.rpartition(":")[2]) for url in endpoints.split(",")]
+        self.api = Api(self.ports, self.certificates.client_context("http/1.1") if self.certificates else None)
+        self._cleanup.callback(self.api.disconnect)
         if self._password:
             await self._enable_authentication(self._password)
 
@@ -87,63 +103,38 @@ class Cluster:
             await execute([self.binaries.batonctl, *arguments.split()], self.directory / "setup.log", settings)
         self.api.credentials = root
 
-    def _flags(self, member: int) -> list[str]:
-        client, peer = self.urls([self.ports[member]]), self.urls([self._peer_ports[member]])
-        flags: dict[str, object] = {
-            "name": f"m{member}",
-            "data-dir": self.directory / "data" / str(member),
-            "listen-client-urls": client,
-            "advertise-client-urls": client,
-            "listen-peer-urls": peer,
-            "initial-advertise-peer-urls": peer,
-            "initial-cluster": ",".join(f"m{other}={self.urls([self._peer_ports[other]])}" for other in MEMBERS),
-            "bcrypt-cost": 4,
-            "log-format": "text",
-        }
+    def _flags(self) -> list[str]:
+        flags: dict[str, object] = {"members": len(MEMBERS), "bcrypt-cost": 4, "log-level": "info", "log-format": "text"}
         if files := self.certificates:
             tls = {"cert-file": files.server, "key-file": files.server_key, "trusted-ca-file": files.ca, "client-cert-auth": "true"}
             flags |= {side + name: value for side in ("", "peer-") for name, value in tls.items()}
         if self._options.token_ttl:
             flags["auth-token"] = f"jwt,sign-method=HS256,priv-key={self.directory / 'jwt.key'},ttl={self._options.token_ttl}s"
-        return [f"--{name}={value}" for name, value in flags.items()]
+        return ["--dev", *(f"--{name}={value}" for name, value in flags.items())]
 
-    def _environment(self) -> Mapping[str, str]:
+    def _clocks(self) -> Mapping[str, str]:
         if self._options.steppable_clock:
             return self.wall_clock.environment()
         return {} if self._options.clock_rate == 1 else at_rate(self._options.clock_rate)
 
-    async def restart(self, *members: int) -> None:
-        """Starts members that are not running, and waits until they serve."""
-        for member in members:
-            command = [str(self.binaries.batond), *self._flags(member)]
-            self._processes[member] = Process(command, self.directory / f"m{member}.log", self._environment())
-        await self._serving(members)
-
-    async def stop(self, member: int, how: signal.Signals) -> None:
-        self._processes[member].signal(how)
-        await self._processes[member].exited()
-        self._processes.pop(member).close()
+    async def control(self, call: str, members: int | str) -> None:
+        """Makes a call of `docs/dev-cluster.md`, such as `pause`, for one member or for a group such as `followers`."""
+        name = f"m{members}" if isinstance(members, int) else members
+        try:
+            async with asyncio.timeout(_CONTROL_TIMEOUT):
+                response = await post(f"{self._control_url}/{call}", {"members": [name]})
+        except BROKEN as error:
+            raise Failure(f"cannot {call} {name}: {error!r}") from None
+        expect("error" not in response, f"cannot {call} {name}: {response.get('error')}")
         self.api.disconnect()
 
-    def pause(self, *members: int) -> None:
-        for member in members:
-            self._processes[member].signal(signal.SIGSTOP)
+    async def aclose(self) -> None:
+        """Kills the members and removes their data. Their log stays."""
+        await self._cleanup.aclose()
 
-    async def resume(self, *members: int) -> None:
-        for member in members:
-            self._processes[member].signal(signal.SIGCONT)
-        await self._serving(members)
 
-    async def _serving(self, members: Sequence[int]) -> None:
-        await asyncio.gather(*(self.api.call("/v1/line", {"lock": "probe"}, member=member) for member in members))
-
-    async def followers(self) -> list[int]:
-        statuses = [await self.api.call("/v3/maintenance/status", {}, member=member) for member in MEMBERS]
-        return [member for member, status in enumerate(statuses) if status["header"]["member_id"] != status.get("leader")]
-
-    def close(self) -> None:
-        """Kills the members and removes their data. Their logs stay."""
-        self.api.disconnect()
-        for process in self._processes.values():
-            process.close()
-        shutil.rmtree(self.directory / "data", ignore_errors=True)
+async def _shut_down(process: Process) -> None:
+    with contextlib.closing(process):
+        # SIGKILL would lose the last lines of the members' logs.
+        process.signal(signal.SIGTERM)
+        await process.exited()

@@ -45,7 +45,7 @@ class Suite:
     async def run(self) -> None:
         if self._certificates:
             await self._certificates.create()
-        with contextlib.closing(self._cluster(self._directory, ClusterOptions())) as shared:
+        async with contextlib.aclosing(self._cluster(self._directory, ClusterOptions())) as shared:
             await shared.start()
             async with asyncio.TaskGroup() as tasks:
                 for case in sorted(self._plan.cases, key=lambda case: -case.seconds):
@@ -58,12 +58,11 @@ class Suite:
         languages = self._plan.languages
         async with self._jobs:
             began = now()
-            with contextlib.ExitStack() as cleanup:
+            async with contextlib.AsyncExitStack() as cleanup:
                 try:
                     if case.cluster:
-                        cluster = cleanup.enter_context(
-                            contextlib.closing(self._cluster(self._directory / case.name, case.cluster))
-                        )
+                        cluster = self._cluster(self._directory / case.name, case.cluster)
+                        cleanup.push_async_callback(cluster.aclose)
                         await cluster.start()
                 except Failure as failure:
                     self.failures += [
@@ -103,7 +102,7 @@ class Suite:
             *(line[:200] for line in trial.timeline[-_TIMELINE_LINES:]),
             f"Load average: {os.getloadavg()[0]:.1f}",
             f"Timeline and driver logs: {trial.directory}",
-            f"Member logs: {group.cluster.directory}",
+            f"Member logs: {group.cluster.log}",
         ]
         self.failures.append(f"{case.name} [{language.name}]\n" + textwrap.indent("\n".join(details), "  "))
         return [f"FAILED {language.name}: {problems[0]}"]

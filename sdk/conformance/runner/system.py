@@ -21,9 +21,9 @@ _ports: set[int] = set()
 
 
 def free_port() -> int:
-    """Returns an unused port below the ephemeral range, which no outgoing connection can take while its server restarts."""
+    """Returns an unused port below the ranges of development clusters and outgoing connections, so it stays free while unbound."""
     while True:
-        port = random.randrange(20000, 32000)
+        port = random.randrange(12000, 18000)
         if port not in _ports:
             _ports.add(port)
             with contextlib.suppress(OSError), socket.create_server((HOST, port)):

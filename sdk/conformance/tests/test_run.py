@@ -13,14 +13,15 @@ from runner.scenarios import ALL_CASES
 RUN = Path(__file__).resolve().parents[1] / "run"
 
 
-def processes_that_mention(text: str) -> list[Path]:
+def members(marker: str) -> list[Path]:
+    """Returns the member processes that have inherited `marker` in their environment."""
     found = []
     for command_line in Path("/proc").glob("[0-9]*/cmdline"):
         try:
-            if text.encode() in command_line.read_bytes():
+            if b"--name=m" in command_line.read_bytes() and marker.encode() in command_line.with_name("environ").read_bytes():
                 found.append(command_line)
         except OSError:
-            continue  # The process has exited.
+            continue  # The process has exited, or belongs to another user.
     return found
 
 
@@ -29,15 +30,15 @@ class Run(unittest.TestCase):
         self.directory = self.enterContext(tempfile.TemporaryDirectory())
 
     def start(self, *arguments: str) -> "subprocess.Popen[str]":
-        env = {**os.environ, "TMPDIR": self.directory}
-        command = [str(RUN), "--drivers=unsafe", *arguments]
+        env = {**os.environ, "CONFORMANCE_TEST": self.directory}
+        command = [str(RUN), "--drivers=unsafe", f"--logs={self.directory}", *arguments]
         run = self.enterContext(subprocess.Popen(command, env=env, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT))
         self.addCleanup(run.kill)
         return run
 
     def wait_for_members(self, count: int) -> None:
         deadline = time.monotonic() + 60
-        while len(processes_that_mention(f"--data-dir={self.directory}")) != count:
+        while len(members(self.directory)) != count:
             self.assertLess(time.monotonic(), deadline, f"expected {count} running members")
             time.sleep(0.05)
 
@@ -49,6 +50,9 @@ class Run(unittest.TestCase):
         output, _ = run.communicate()
         self.assertRegex(output, r"overlap: unsafe-1 \(token \d+\) was still told that it was safe .* after the rival")
         self.assertEqual((run.returncode, output.splitlines()[-1]), (1, "0 passed, 1 failed"))
+        (log,) = Path(self.directory).glob("*/cluster/members.log")
+        self.assertIn(f"Member logs: {log}", output)
+        self.assertEqual(log.read_text().count("ready to serve client requests"), 3)
 
     def test_no_member_outlives_the_runner(self) -> None:
         for how in (signal.SIGTERM, signal.SIGKILL):

@@ -1,12 +1,14 @@
-// Test fixture: a cluster of batond processes, and clients for it.
+// Test fixture: a development cluster (`batond --dev --members N`), and clients for it.
 
+import assert from "node:assert/strict"
 import { execFile, spawn } from "node:child_process"
 import { once } from "node:events"
-import { mkdtemp, rm } from "node:fs/promises"
-import { createServer } from "node:net"
-import { tmpdir } from "node:os"
-import { dirname, join } from "node:path"
+import { rmSync } from "node:fs"
+import { mkdir, mkdtemp, open } from "node:fs/promises"
+import { basename, dirname, join, resolve } from "node:path"
+import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
+import { fileURLToPath } from "node:url"
 import { promisify } from "node:util"
 
 /** @import { ChildProcess } from "node:child_process" */
@@ -16,6 +18,7 @@ export const PASSWORD = "secret"
 
 const BATOND = process.env.BATON_BATOND ?? "batond"
 const BATONCTL = join(dirname(BATOND), "batonctl")
+const LOGS = resolve(process.env.CARGO_TARGET_DIR || fileURLToPath(new URL("../../../target", import.meta.url)), "test-logs")
 /** Long enough that no test has to renew a session. */
 const TTL_MS = 3_600_000
 
@@ -36,84 +39,79 @@ export async function eventually(check) {
     }
 }
 
-/** @param {number} count */
-async function freeUrls(count) {
-    const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"))
-    await Promise.all(servers.map(server => once(server, "listening")))
-    const urls = servers.map(server => `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`)
-    await Promise.all(servers.map(server => once(server.close(), "close")))
-    return urls
+/**
+ * Opens a server log, which is kept if any test of this process fails.
+ * @param {string} test
+ */
+async function openLog(test) {
+    await mkdir(LOGS, { recursive: true })
+    const path = join(await mkdtemp(join(LOGS, "ui-")), "members.log")
+    process.on("exit", code =>
+        code ? console.error(`server log of "${test}": ${path}`) : rmSync(dirname(path), { recursive: true }),
+    )
+    return open(path, "a")
 }
 
-/** @param {ChildProcess | undefined} child */
-export async function kill(child) {
-    if (child?.exitCode === null && child.signalCode === null && child.kill("SIGKILL")) await once(child, "exit")
+/**
+ * @param {ChildProcess | undefined} child
+ * @param {NodeJS.Signals} [signal]
+ */
+export async function kill(child, signal = "SIGKILL") {
+    if (child?.exitCode === null && child.signalCode === null && child.kill(signal)) await once(child, "exit")
 }
 
 export class Cluster {
     /** The client URL of the first member, to which all calls go. */
     url = ""
     #token = ""
-    #directory = ""
-    /** @type {{ args: string[], process?: ChildProcess }[]} */
-    #members = []
+    #controlUrl = ""
     /** @type {ChildProcess[]} */
     #clients = []
 
     /**
      * Starts a cluster that stops at the end of the test.
-     * @param {{ after(hook: () => Promise<void>): void }} test
+     * @param {{ name?: string, after(hook: () => Promise<void>): void }} test
      * @param {{ size?: number, auth?: boolean, flags?: string[] }} [options]
      */
     static async start(test, { size = 1, auth = false, flags = [] } = {}) {
         const cluster = new Cluster()
-        cluster.#directory = await mkdtemp(join(tmpdir(), "baton-ui-"))
-        test.after(() => cluster.#stop())
-        const clients = await freeUrls(2 * size)
-        const peers = clients.splice(size)
-        cluster.url = clients[0] ?? ""
-        cluster.#members = clients.map((client, index) => ({
-            args: [
-                `--name=baton-${index + 1}`,
-                `--data-dir=${cluster.#directory}/${index}`,
-                `--listen-client-urls=${client}`,
-                `--advertise-client-urls=${client}`,
-                `--listen-peer-urls=${peers[index]}`,
-                `--initial-advertise-peer-urls=${peers[index]}`,
-                `--initial-cluster=${peers.map((peer, index) => `baton-${index + 1}=${peer}`).join(",")}`,
-                "--bcrypt-cost=4",
-                ...flags,
-            ],
-        }))
-        await cluster.startMembers()
+        const args = ["--dev", `--members=${size}`, "--log-level=info", "--bcrypt-cost=4", ...flags]
+        const log = await openLog(test.name ?? basename(process.argv[1] ?? ""))
+        const server = spawn(BATOND, args, { stdio: ["ignore", "pipe", log.fd] })
+        test.after(async () => {
+            // SIGKILL would lose the last lines of the members' logs.
+            await Promise.all([cluster.#killClients(), kill(server, "SIGTERM"), log.close()])
+        })
+        assert(server.stdout)
+        const lines = createInterface(server.stdout)[Symbol.asyncIterator]()
+        const endpoints = (await lines.next()).value
+        cluster.#controlUrl = (await lines.next()).value
+        assert(cluster.#controlUrl, "the cluster did not start: see its server log")
+        cluster.url = endpoints.split(",")[0]
         if (auth) await cluster.#enableAuth()
         return cluster
     }
 
-    /** Starts the members that are not running, and waits until the cluster serves requests. */
-    async startMembers() {
-        for (const member of this.#members) member.process ??= spawn(BATOND, member.args, { stdio: "ignore" })
-        await eventually(async () => this.call("/v1/session/close", await this.call("/v1/session/open", {})))
+    /**
+     * Makes a call of the control API, which docs/dev-cluster.md describes.
+     * @param {string} call
+     * @param {{ members?: string[] }} [fields]
+     */
+    async control(call, fields = {}) {
+        const response = await fetch(`${this.#controlUrl}/${call}`, { method: "POST", body: JSON.stringify(fields) })
+        const body = await response.json()
+        if (!response.ok) throw new Error(`${call}: ${body.error}`)
     }
 
-    /** @param {number} index */
-    async killMember(index) {
-        const member = this.#members[index]
-        await kill(member?.process)
-        delete member?.process
-    }
-
-    /** Kills all processes and deletes all data. */
-    async #stop() {
-        await Promise.all([...this.#clients.map(kill), ...this.#members.map((_, index) => this.killMember(index))])
-        await rm(this.#directory, { recursive: true, force: true })
+    async #killClients() {
+        await Promise.all(this.#clients.map(client => kill(client)))
     }
 
     /** Replaces the cluster with an empty one at the same address. */
     async reset() {
-        await this.#stop()
+        await this.#killClients()
         this.#token = ""
-        await this.startMembers()
+        await this.control("reset")
     }
 
     async #enableAuth() {

@@ -6,7 +6,7 @@ import signal
 from functools import partial
 
 from ..case import case
-from ..cluster import DATA_PREFIX, MEMBERS, ClusterOptions
+from ..cluster import DATA_PREFIX, ClusterOptions
 from ..driver import Work
 from ..history import short_notice
 from ..rival import Rival
@@ -100,14 +100,11 @@ async def no_quorum(t: Trial) -> None:
     rival = await t.rival(t.name("lock"))
     await work.expect_safe("before the fault")
 
-    async def freeze_followers() -> None:
-        t.cluster.pause(*(await t.cluster.followers())[:2])
-
-    await t.together("freeze the followers", freeze_followers)
+    await t.together("freeze the followers", partial(t.cluster.control, "pause", "followers"))
     frozen = now()
     t.within(t.ttl + 2, (await work.signalled()).received - frozen, "the loss signal")
     await work.expect_lost("after the loss signal")
-    await t.together("resume the followers", partial(t.cluster.resume, *MEMBERS))
+    await t.together("resume the followers", partial(t.cluster.control, "resume", "all"))
     await outlive(t, work, rival, notice=t.ttl / 10)
     await work.leave("Lost")
 

@@ -1,7 +1,6 @@
 """Scenarios 5, 6, 10 and 14: failures that must not affect the application."""
 
 import asyncio
-import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -65,22 +64,22 @@ async def _survive(t: Trial, fault: str, inflict: Callable[[int], Awaitable[None
     await positions.finish()
 
 
-async def _restart(t: Trial, how: signal.Signals, downtime: float, member: int) -> None:
-    await t.cluster.stop(member, how)
+async def _restart(t: Trial, how: str, downtime: float, member: int) -> None:
+    await t.cluster.control(how, member)
     await asyncio.sleep(downtime)
-    await t.cluster.restart(member)
+    await t.cluster.control("restart", member)
 
 
 @case(5, seconds=15, cluster=ClusterOptions())
 async def rolling_restart(t: Trial) -> None:
     """A rolling restart changes no token and no position, and causes no error."""
-    await _survive(t, "restart", partial(_restart, t, signal.SIGTERM, 3))
+    await _survive(t, "restart", partial(_restart, t, "stop", 3))
 
 
 @case(5, quick=True, seconds=20, cluster=ClusterOptions())
 async def member_killed(t: Trial) -> None:
     """Killing any member changes no token and no position, and causes no error."""
-    await _survive(t, "kill", partial(_restart, t, signal.SIGKILL, 5))
+    await _survive(t, "kill", partial(_restart, t, "kill", 5))
 
 
 @case(5, seconds=40, cluster=ClusterOptions())
@@ -88,9 +87,9 @@ async def member_frozen(t: Trial) -> None:
     """Freezing any member for longer than the TTL changes no token and no position, and causes no error."""
 
     async def freeze(member: int) -> None:
-        t.cluster.pause(member)
+        await t.cluster.control("pause", member)
         await asyncio.sleep(t.ttl + 1)
-        await t.cluster.resume(member)
+        await t.cluster.control("resume", member)
 
     await _survive(t, "freeze", freeze)
 
