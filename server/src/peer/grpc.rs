@@ -103,7 +103,8 @@ impl GrpcNet {
     }
 
     async fn open_one(&self, url: &str, hello: Hello) -> io::Result<PeerStream> {
-        let mut client = PeerClient::new(self.channel(url, TrafficClass::of(hello.purpose()))?)
+        let class = TrafficClass::of(hello.purpose());
+        let mut client = PeerClient::new(self.channel(url, class)?)
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX);
         let (tx, outgoing) = mpsc::channel(FRAMES_BUFFERED);
@@ -117,6 +118,11 @@ impl GrpcNet {
             .stream(ReceiverStream::new(outgoing).inspect(move |frame| sent.sent(frame)))
             .await
             .map_err(|status| {
+                // A refusal can come from another server that has taken over the peer's address. That connection is healthy, so
+                // only a new channel resolves the name again. Open streams keep the old connection.
+                if status.source().is_none() {
+                    self.channels.lock().remove(&(url.to_owned(), class));
+                }
                 let kind = match status.code() {
                     Code::PermissionDenied => REMOVED,
                     _ if is_connection_refused(&status) => io::ErrorKind::ConnectionRefused,

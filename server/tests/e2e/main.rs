@@ -3,6 +3,7 @@
 //! `BATON_BATOND` names another server to test, such as etcd, to check that a test expects etcd's behaviour.
 #![allow(clippy::print_stderr, reason = "a test reports what it measured")]
 
+mod address_changes;
 mod capabilities;
 mod certificate_rotation;
 mod contract;
