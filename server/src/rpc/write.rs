@@ -169,6 +169,22 @@ impl Write for pb::LeaseGrantRequest {
     header!();
 }
 
+impl Write for pb::AuthUserAddRequest {
+    fn validate(&self, _: &Limits) -> Result<(), RpcError> {
+        validate::auth_name(&self.name)
+    }
+
+    header!();
+}
+
+impl Write for pb::AuthRoleAddRequest {
+    fn validate(&self, _: &Limits) -> Result<(), RpcError> {
+        validate::auth_name(&self.name)
+    }
+
+    header!();
+}
+
 macro_rules! without_cost {
     ($($request:ident)*) => {$(
         impl Write for pb::$request {
@@ -179,9 +195,9 @@ macro_rules! without_cost {
 
 without_cost! {
     AuthEnableRequest AuthDisableRequest
-    AuthUserAddRequest AuthUserDeleteRequest AuthUserChangePasswordRequest
+    AuthUserDeleteRequest AuthUserChangePasswordRequest
     AuthUserGrantRoleRequest AuthUserRevokeRoleRequest
-    AuthRoleAddRequest AuthRoleDeleteRequest
+    AuthRoleDeleteRequest
     AuthRoleGrantPermissionRequest AuthRoleRevokePermissionRequest
     CompactionRequest LeaseRevokeRequest
 }

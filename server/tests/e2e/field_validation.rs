@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::client_async;
 
 use crate::support::http::post;
-use crate::support::start_single;
+use crate::support::{start_member, start_single};
 
 #[tokio::test]
 async fn unknown_fields_are_reported_on_every_kind_of_call() {
@@ -43,4 +43,22 @@ async fn unknown_fields_are_reported_on_every_kind_of_call() {
         serde_json::from_slice::<Value>(&response).unwrap(),
         json!({"warnings": ["unknown field \"color\""], "result": {"open": true}})
     );
+}
+
+#[tokio::test]
+async fn a_user_or_role_name_is_either_stored_or_refused() {
+    let mut cluster = start_single().await;
+    for (bytes, status) in [(65_000, 200), (65_001, 400), (70_000, 400)] {
+        let body = json!({ "name": "n".repeat(bytes) }).to_string();
+        for path in ["/v3/auth/user/add", "/v3/auth/role/add"] {
+            let page = post(&cluster.members[0], path, "", &body).await;
+            assert_eq!(page.status, status, "{path}, {bytes} bytes: {}", page.body);
+        }
+    }
+    assert!(cluster.members[0].terminate().await.unwrap().success());
+    start_member(&mut cluster, 0).await;
+    for path in ["/v3/auth/user/list", "/v3/auth/role/list"] {
+        let page = post(&cluster.members[0], path, "", "{}").await;
+        assert!(page.body.contains(&"n".repeat(65_000)), "{path}");
+    }
 }
