@@ -33,10 +33,16 @@ fn detect(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let text = |path: &str| read(Path::new(path)).unwrap_or_default();
     let files = limit_files(&text("/proc/self/cgroup"), &text("/proc/self/mountinfo"));
     // A cgroup without a limit reports "max" (v2) or a huge number (v1).
-    let limits = files
-        .iter()
-        .filter_map(|file| read(file)?.trim().parse().ok());
+    let limits = files.iter().filter_map(|file| parse_limit(&read(file)?));
     limits.chain(physical_bytes(&text("/proc/meminfo"))).min()
+}
+
+/// Parses a file that holds one number, or cgroup v1's `memory.stat`, whose limit includes ancestors that a container cannot see.
+fn parse_limit(text: &str) -> Option<u64> {
+    let inherited = text
+        .lines()
+        .find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
 }
 
 fn physical_bytes(meminfo: &str) -> Option<u64> {
@@ -56,7 +62,9 @@ fn limit_files(cgroups: &str, mountinfo: &str) -> Vec<PathBuf> {
         let (root, mount_point) = (mount.next()?, Path::new(mount.next()?));
         let (is_v2, names): (_, &[&str]) = match filesystem.split(' ').collect::<Vec<_>>()[..] {
             ["cgroup2", ..] => (true, &["memory.max", "memory.high"]),
-            ["cgroup", _, options] if has_memory(options) => (false, &["memory.limit_in_bytes"]),
+            ["cgroup", _, options] if has_memory(options) => {
+                (false, &["memory.limit_in_bytes", "memory.stat"])
+            }
             _ => return None,
         };
         let group = cgroups.lines().find_map(|line| {
@@ -121,6 +129,21 @@ mod tests {
             ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "7000\n"),
         ];
         assert_eq!(detect_in(&files), Some(7000));
+    }
+
+    #[test]
+    fn a_v1_limit_on_a_hidden_parent_applies() {
+        let mount = "40 30 0:35 /task/c1 /memory ro - cgroup cgroup rw,memory";
+        let files = [
+            ("/proc/self/mountinfo", mount),
+            ("/proc/self/cgroup", "4:memory:/task/c1\n"),
+            ("/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            (
+                "/memory/memory.stat",
+                "rss 1\nhierarchical_memory_limit 6000\n",
+            ),
+        ];
+        assert_eq!(detect_in(&files), Some(6000));
     }
 
     #[test]
