@@ -2,6 +2,7 @@
 #![allow(clippy::print_stderr, reason = "shows which mutants need many runs")]
 
 use baton_chaos_sim::episode;
+use batond::base::chaos::Mutant;
 use chaos_tests::mutants::{Mode, TRIALS, Trial};
 use chaos_tests::plan::Plan;
 
@@ -45,4 +46,23 @@ fn every_bug_that_is_tried_in_simulation_is_found() {
         .map(|trial| trial.mutant)
         .collect();
     assert_eq!(missed, [""; 0]);
+}
+
+#[test]
+fn every_other_mutant_has_a_test_in_the_server() {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../server/tests/planted");
+    let files = std::fs::read_dir(directory).unwrap();
+    let tests: String = files
+        .map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap())
+        .collect();
+    for mutant in Mutant::ALL {
+        let is_simulated = TRIALS
+            .iter()
+            .any(|trial| trial.mutant == mutant.name() && trial.mode == Mode::Simulation);
+        assert!(
+            is_simulated || tests.contains(&format!("Mutant::{mutant:?}")),
+            "no test catches {}",
+            mutant.name()
+        );
+    }
 }

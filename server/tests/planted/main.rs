@@ -8,6 +8,7 @@ mod cluster;
 mod parts;
 mod points;
 mod queue;
+mod recipes;
 mod schedules;
 mod services;
 mod sessions;

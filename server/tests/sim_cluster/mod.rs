@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::{PutRequest, RangeRequest};
 use batond::api::grpc::AuthInterceptor;
 use batond::api::grpc::Services;
+use batond::base::clock;
 use batond::config::{self, Action, Config};
 use batond::coordination::wait_queue::WaitQueues;
 use batond::core::Core;
@@ -19,6 +21,7 @@ use batond::rpc::Limits;
 use batond::storage::state_hash::StateHash;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::time::sleep;
 
 pub const MEMBERS: u64 = 5;
 pub const ELECTION: Duration = Duration::from_millis(1000);
@@ -232,6 +235,24 @@ fn services_of(cluster: &Cluster, member: u64) -> Services {
 pub fn with_cluster<F: Future>(seed: u64, scenario: impl FnOnce(Arc<Cluster>) -> F) -> F::Output {
     let run = async { scenario(Cluster::start(seed).await).await };
     runtime(seed).block_on(seeded(seed, run))
+}
+
+/// Like [`with_cluster`], but the server's clocks follow simulated time.
+pub fn with_simulated_clock<F: Future>(
+    seed: u64,
+    scenario: impl FnOnce(Arc<Cluster>) -> F,
+) -> F::Output {
+    with_cluster(seed, |cluster| {
+        let millis = Arc::<AtomicU64>::default();
+        clock::simulate(Arc::clone(&millis));
+        tokio::spawn(async move {
+            loop {
+                sleep(Duration::from_millis(1)).await;
+                millis.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+        scenario(cluster)
+    })
 }
 
 /// Runs `scenario` on a new cluster for each seed below `seeds`.

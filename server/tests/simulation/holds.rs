@@ -1,8 +1,6 @@
 //! Simulation tests of `baton.v1.Baton/Hold` under delayed responses, compaction and cancelled calls.
 
 use std::cell::Cell;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::CompactionRequest;
@@ -14,33 +12,14 @@ use baton_proto::v1::{
     HoldRequest, HoldResponse, NewJob, PushJobsRequest, ReleaseRequest, release_request,
 };
 use batond::api::grpc::AuthInterceptor;
-use batond::base::clock;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, Streaming};
 
-use crate::sim_cluster::{Cluster, MEMBERS, put_request, serve, with_cluster};
+use crate::sim_cluster::{MEMBERS, put_request, serve, with_cluster, with_simulated_clock};
 
 const TTL_MS: u32 = 2000;
 const TTL: Duration = Duration::from_millis(TTL_MS as u64);
-
-/// Like [`with_cluster`], but the server's clocks follow simulated time.
-fn with_simulated_clock<F: Future<Output = ()>>(
-    seed: u64,
-    scenario: impl FnOnce(Arc<Cluster>) -> F,
-) {
-    with_cluster(seed, |cluster| {
-        let millis = Arc::<AtomicU64>::default();
-        clock::simulate(Arc::clone(&millis));
-        tokio::spawn(async move {
-            loop {
-                sleep(Duration::from_millis(1)).await;
-                millis.fetch_add(1, Ordering::Relaxed);
-            }
-        });
-        scenario(cluster)
-    });
-}
 
 fn lock() -> HoldRequest {
     HoldRequest {
