@@ -250,9 +250,18 @@ async fn an_uncompared_state_is_saved_before_a_snapshot_that_contradicts_it() {
     let mut cluster = start(program, 3).await;
     tamper(&mut cluster.members[2], altered_value).await;
     let client = cluster.members[0].client();
-    for _ in 0..50 {
-        client.put("later", "").await.expect("a write");
-    }
+    let index = |at: usize, position: &str| {
+        batond::storage::inspect(&cluster.members[at].data_directory(), false)["log"][position]["index"].as_u64()
+    };
+    let last = index(2, "last");
+    until(
+        "only a snapshot can update the stopped member",
+        async || {
+            client.put("later", "").await.expect("a write");
+            (0..2).all(|at| index(at, "purged") > last)
+        },
+    )
+    .await;
     let member = &mut cluster.members[2];
     member.start().expect("a start");
     until_logged(member, "saved the diverged state").await;

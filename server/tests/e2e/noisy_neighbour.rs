@@ -169,8 +169,8 @@ async fn locks_survive_comparisons(members: usize, success: Vec<pb::RequestOp>) 
     let leader = &cluster.members[leader];
     enable_auth(&leader.client().channel()).await;
     let neighbour = User::at(leader, "both").await;
-    for batch in 0..10 {
-        let keys = (0..100).map(|n| put(format!("k/big/{batch}-{n}"), 0));
+    for batch in 0..20 {
+        let keys = (0..1000).map(|n| put(format!("k/big/{batch}-{n}"), 0));
         let fill = neighbour.call::<_, ()>(TXN, txn(keys.collect()));
         fill.await.expect("the keys");
     }

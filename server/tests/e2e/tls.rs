@@ -194,6 +194,7 @@ async fn put_and_get(cluster: &Cluster, flags: &[String]) {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn a_cluster_works_with_mutual_tls() {
     let authority = Authority::new().expect("a CA");
     let certify = |name| {
@@ -260,6 +261,7 @@ async fn a_member_whose_certificate_is_rejected_logs_the_tls_alert() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn a_cluster_works_with_auto_tls() {
     let flags = ["--auto-tls", "--peer-auto-tls"].map(str::to_owned);
     let cluster = encrypted_cluster(|_| flags.to_vec()).await;

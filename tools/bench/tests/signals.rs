@@ -27,7 +27,8 @@ fn left_after(signal: Signal) -> Vec<PathBuf> {
     assert!(lines.any(|line| line.unwrap().starts_with("Noise")));
     let pid = bench.id();
     let servers = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
-    assert_eq!(servers.split_whitespace().count(), 2);
+    // Two servers, each with the shell that would clean up after a SIGKILL.
+    assert_eq!(servers.split_whitespace().count(), 4);
 
     kill_process(Pid::from_child(&bench), signal).unwrap();
     bench.wait().unwrap();
