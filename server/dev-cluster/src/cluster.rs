@@ -353,7 +353,19 @@ impl Cluster {
         self.wait_until_ready().await
     }
 
-    /// Revokes a session's lease, as the leader does when the lease expires.
+    /// Returns the lease to which `key` is attached.
+    pub(crate) async fn lease_of(
+        &mut self,
+        key: &str,
+        credentials: Option<Credentials>,
+    ) -> Result<i64> {
+        let leader = self.leader().await?;
+        let found = self.client(leader, credentials)?.get(key).await?;
+        let lease = found.kvs.first().map(|kv| kv.lease).filter(|id| *id != 0);
+        lease.with_context(|| format!("key {key:?} does not exist or belongs to no session"))
+    }
+
+    /// Revokes a session's lease.
     pub(crate) async fn expire_session(
         &mut self,
         id: i64,

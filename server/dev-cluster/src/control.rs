@@ -12,7 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
@@ -54,7 +54,9 @@ enum Action {
         user: Option<String>,
     },
     ExpireSession {
-        session: Value,
+        session: Option<Value>,
+        lease: Option<String>,
+        key: Option<String>,
         user: Option<String>,
     },
 }
@@ -63,7 +65,11 @@ struct Failure(StatusCode, String);
 
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
-        Self(StatusCode::CONFLICT, format!("{error:#}"))
+        let mut message = format!("{error:#}");
+        if message.contains("user name is empty") {
+            message += r#". Authentication is enabled: add "user": "root:PASSWORD" to the call"#;
+        }
+        Self(StatusCode::CONFLICT, message)
     }
 }
 
@@ -149,10 +155,10 @@ async fn parse(request: Request<Incoming>, prefix: &str) -> Result<Action, Failu
             "cannot read the body (at most {BODY_BYTES_MAX} bytes): {error}"
         ))
     })?;
-    let fields = match body.to_bytes().trim_ascii() {
-        [] => json!({}),
+    let fields: Map<String, Value> = match body.to_bytes().trim_ascii() {
+        [] => Map::new(),
         text => serde_json::from_slice(text)
-            .map_err(|error| invalid(format!("the body is not valid UTF-8 JSON: {error}")))?,
+            .map_err(|error| invalid(format!("the body is not a JSON object in UTF-8: {error}")))?,
     };
     serde_json::from_value(json!({ name: fields }))
         .map_err(|error| invalid(format!("invalid call {name:?}: {error}")))
@@ -194,11 +200,28 @@ async fn execute(cluster: &mut Cluster, action: Action) -> Result<Value, Failure
             let target = to.map(|name| index_of(cluster, &name)).transpose()?;
             cluster.move_leader(target, credentials(user)?).await?;
         }
-        Action::ExpireSession { session, user } => {
-            let id = session.as_i64().or_else(|| session.as_str()?.parse().ok());
-            let id = id
-                .ok_or_else(|| invalid(format!("session {session} is not a decimal session ID")))?;
-            cluster.expire_session(id, credentials(user)?).await?;
+        Action::ExpireSession {
+            session,
+            lease,
+            key,
+            user,
+        } => {
+            let credentials = credentials(user)?;
+            let id = match (session, lease, key) {
+                (Some(id), None, None) => id
+                    .as_i64()
+                    .or_else(|| id.as_str()?.parse().ok())
+                    .ok_or_else(|| {
+                        invalid(format!(
+                            "session {id} is not decimal: pass a hexadecimal ID as `lease`"
+                        ))
+                    })?,
+                (None, Some(id), None) => i64::from_str_radix(&id, 16)
+                    .map_err(|_| invalid(format!("lease {id:?} is not a hexadecimal ID")))?,
+                (None, None, Some(key)) => cluster.lease_of(&key, credentials.clone()).await?,
+                _ => return Err(invalid("set exactly one of `session`, `lease` and `key`")),
+            };
+            cluster.expire_session(id, credentials).await?;
         }
     }
     Ok(cluster.status().await)

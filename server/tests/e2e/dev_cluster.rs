@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::baton;
 use crate::support::auth::enable_auth;
 use crate::support::http::{Page, send_to};
-use crate::support::{TIMEOUT, grant, id_of, until};
+use crate::support::{TIMEOUT, acquire, grant, id_of, until};
 
 struct DevCluster {
     supervisor: Child,
@@ -221,21 +221,29 @@ async fn the_leader_moves_to_the_named_member() {
 #[tokio::test]
 async fn a_session_expires_on_request_while_clients_are_cut_off() {
     let dev = DevCluster::start(1, &[]).await;
-    let id = grant(&dev.client(0), 600).await;
-    dev.apply("cut-off-clients", "all").await;
-    dev.call("expire-session", json!({ "session": id.to_string() }))
-        .await;
-    dev.call("heal", json!({})).await;
-    let request = LeaseTimeToLiveRequest { id, keys: false };
-    let remaining = dev.client(0).lease().lease_time_to_live(request).await;
-    assert_eq!(remaining.unwrap().into_inner().ttl, -1);
+    for field in ["session", "lease", "key"] {
+        let id = grant(&dev.client(0), 600).await;
+        let key = acquire(&dev.client(0), "a", id).await.into_inner().key;
+        let value = match field {
+            "session" => id.to_string(),
+            "lease" => format!("{id:016x}"),
+            _ => String::from_utf8(key.to_vec()).unwrap(),
+        };
+        dev.apply("cut-off-clients", "all").await;
+        dev.call("expire-session", json!({ field: value })).await;
+        dev.call("heal", json!({})).await;
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let remaining = dev.client(0).lease().lease_time_to_live(request).await;
+        assert_eq!(remaining.unwrap().into_inner().ttl, -1, "{field}");
+    }
 }
 
 #[tokio::test]
 async fn with_authentication_moving_the_leader_needs_a_user() {
     let dev = DevCluster::start(3, &["--bcrypt-cost=4"]).await;
     enable_auth(&dev.client(0).channel()).await;
-    assert_eq!(dev.request("POST", "move-leader", "").await.status, 409);
+    let refusal = dev.request("POST", "move-leader", "").await;
+    assert!(refusal.body.contains("root:PASSWORD"), "{refusal:?}");
     let call = json!({ "to": "m2", "user": "root:root" });
     assert_eq!(dev.call("move-leader", call).await["leader"], "m2");
 }
