@@ -106,7 +106,11 @@ impl Actor {
 }
 
 fn is_turned_away(written: &Result<(), Status>) -> bool {
-    matches!(written, Err(status) if status.code() == Code::FailedPrecondition)
+    // A learner refuses every write with the same code as a write guard.
+    written.as_ref().is_err_and(|status| {
+        status.code() == Code::FailedPrecondition
+            && status.message() != "etcdserver: rpc not supported for learner"
+    })
 }
 
 /// Writes a guarded key and records the fencing token used.
