@@ -1,12 +1,10 @@
 //! The YAML config file, whose keys are flag names.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Number, Value};
 use serde_saphyr::DuplicateKeyPolicy;
 
 use super::flags::{self, Flag};
 use super::value::Kind;
+use super::yaml::{self, Mapping, Node, Value};
 
 /// The section with the TLS settings for clients.
 pub(super) const CLIENT_SECTION: &str = "client-transport-security";
@@ -39,9 +37,6 @@ const DISCOVERY_CLIENT: &[(&str, &str)] = &[
     ("auth.password", "discovery-password"),
 ];
 
-/// The top-level mapping of a YAML document.
-type Document = BTreeMap<String, Value>;
-
 /// A key in the file, with its value as it would be written on a command line.
 #[derive(Debug)]
 pub(super) struct Entry {
@@ -67,11 +62,13 @@ impl Entry {
     }
 
     /// Returns whether `document` has this key, even with an empty value.
-    fn is_mentioned_in(&self, document: &Document) -> bool {
-        let mut path = self.parents.iter().chain([&self.key]);
-        let top = path.next().and_then(|key| document.get(key));
-        top.and_then(|top| path.try_fold(top, |value, key| value.get(key)))
-            .is_some()
+    fn is_mentioned_in(&self, document: &Mapping) -> bool {
+        let mut parents = self.parents.iter();
+        let section = parents.try_fold(document, |outer, key| match &outer.get(key)?.value {
+            Value::Mapping(inner) => Some(inner),
+            _ => None,
+        });
+        section.is_some_and(|section| section.contains_key(&self.key))
     }
 }
 
@@ -86,12 +83,13 @@ pub(super) struct Contents {
 /// Parses the file as etcd does: only the first document counts, keys match case-insensitively, the last of repeated keys wins,
 /// and durations are whole nanoseconds.
 pub(super) fn parse(text: &str) -> Result<Contents, String> {
-    let mut documents = parse_documents(text, DuplicateKeyPolicy::LastWins)?.into_iter();
+    let entries_of = |document| entries_of(document, text);
+    let mut documents = yaml::documents(text, DuplicateKeyPolicy::LastWins)?.into_iter();
     // A file that is empty or contains only comments has no document.
     let Some(first) = documents.next() else {
         return Ok(Contents::default());
     };
-    let earlier = parse_documents(text, DuplicateKeyPolicy::FirstWins)?
+    let earlier = yaml::documents(text, DuplicateKeyPolicy::FirstWins)?
         .into_iter()
         .take(1);
     let replaced = earlier.flat_map(|document| entries_of(document).unwrap_or_default());
@@ -107,15 +105,10 @@ pub(super) fn parse(text: &str) -> Result<Contents, String> {
     })
 }
 
-fn parse_documents(text: &str, duplicates: DuplicateKeyPolicy) -> Result<Vec<Document>, String> {
-    let options = serde_saphyr::options! { duplicate_keys: duplicates };
-    serde_saphyr::from_multiple_with_options(text, options).map_err(|error| error.to_string())
-}
-
-fn entries_of(document: Document) -> Result<Vec<Entry>, String> {
+fn entries_of(document: Mapping, source: &str) -> Result<Vec<Entry>, String> {
     let mut entries = Vec::new();
-    for (key, value) in document {
-        collect(&[], key, value, &mut entries)?;
+    for (key, node) in document {
+        collect(&[], key, node, source, &mut entries)?;
     }
     Ok(entries)
 }
@@ -123,7 +116,8 @@ fn entries_of(document: Document) -> Result<Vec<Entry>, String> {
 fn collect(
     parents: &[String],
     key: String,
-    value: Value,
+    node: Node,
+    source: &str,
     entries: &mut Vec<Entry>,
 ) -> Result<(), String> {
     let name = key.to_ascii_lowercase();
@@ -143,25 +137,30 @@ fn collect(
             parents.join(".").to_ascii_lowercase()
         )),
     };
-    let text = match value {
+    let scalar = |node: &Node| match &node.value {
+        Value::Number(number) if !flag.is_some_and(is_text) => Some(number.clone()),
+        Value::Bool(value) if !flag.is_some_and(is_text) => Some(value.to_string()),
+        _ => yaml::spelling(node, source).map(str::to_owned),
+    };
+    let text = match node.value {
         Value::Null => return Ok(()),
         // Unknown mappings are searched too, because they may contain a misplaced security setting.
-        Value::Object(children) if flag.is_none() => {
+        Value::Mapping(children) if flag.is_none() => {
             let parents = [parents, &[key]].concat();
             let mut children = children.into_iter();
-            return children.try_for_each(|(key, value)| collect(&parents, key, value, entries));
+            return children
+                .try_for_each(|(key, node)| collect(&parents, key, node, source, entries));
         }
         _ if is_section => return Err(format!("{key} must be a mapping")),
         Value::Number(ns) if flag.is_some_and(|flag| flag.kind == Kind::Duration) => {
-            format!("{}ns", integer(&ns))
+            format!("{ns}ns")
         }
-        Value::Number(number) if flag.is_some_and(takes_number) => integer(&number),
-        Value::Array(items) => match items.iter().map(scalar).collect::<Option<Vec<_>>>() {
+        Value::List(items) => match items.iter().map(scalar).collect::<Option<Vec<_>>>() {
             Some(texts) => texts.join(","),
-            None if flag.is_none() => Value::Array(items).to_string(),
+            None if flag.is_none() => "[...]".to_owned(),
             None => return Err(format!("{key} must be a list of scalar values")),
         },
-        value => scalar(&value).ok_or_else(|| format!("{key} must be a scalar value"))?,
+        _ => scalar(&node).ok_or_else(|| format!("{key} must be a scalar value"))?,
     };
     // As with environment variables, an empty value counts as unset.
     if !text.is_empty() {
@@ -200,24 +199,7 @@ fn nested_flag(path: &str) -> Option<&'static Flag> {
     flags::find(table.iter().find(|(known, _)| *known == path)?.1)
 }
 
-/// The retention is text because it may also be a duration.
-fn takes_number(flag: &Flag) -> bool {
-    flag.kind != Kind::Text || flag.name == "auto-compaction-retention"
-}
-
-/// Writes a whole number without a fraction or an exponent. Helm renders large integers as floats, such as `8.589934592e+09`.
-fn integer(number: &Number) -> String {
-    match number.as_f64() {
-        Some(float) if number.is_f64() => float.to_string(),
-        _ => number.to_string(),
-    }
-}
-
-fn scalar(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(yes) => Some(yes.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
+/// Whether a flag's value keeps its spelling. The retention is a number, and declared as text only because it may have a unit.
+fn is_text(flag: &Flag) -> bool {
+    flag.kind == Kind::Text && flag.name != "auto-compaction-retention"
 }

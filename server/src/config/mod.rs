@@ -24,6 +24,7 @@ mod settings;
 mod tls;
 mod url;
 mod value;
+mod yaml;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -225,7 +226,7 @@ pub fn usage() -> &'static str {
 /// # Errors
 /// The configuration is invalid.
 pub fn load(args: &[String], env: &[(String, String)]) -> Result<Action, ConfigError> {
-    load_with(args, env, &|path| std::fs::read_to_string(path))
+    load_with(args, env, &|path| yaml::decode(&std::fs::read(path)?))
 }
 
 fn load_with(
@@ -393,7 +394,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         },
         snapshot_catchup_entries: settings.within("snapshot-catchup-entries")?,
         quota_backend_bytes,
-        max_txn_ops: settings.at_least_one("max-txn-ops")?,
+        max_txn_ops: max_txn_ops(&settings, &mut warnings)?,
         max_request_bytes: settings.at_least_one("max-request-bytes")?,
         max_concurrent_streams: match settings.within("max-concurrent-streams")? {
             0 => u32::MAX,
@@ -406,7 +407,8 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         data_checks: DataChecks::resolve(&settings)?,
         watch_progress_notify_interval: progress_interval(
             settings.duration("watch-progress-notify-interval"),
-        )?,
+            &mut warnings,
+        ),
         warning_apply_duration: settings.duration("warning-apply-duration"),
         warning_unary_request_duration: non_zero(
             settings.duration("warning-unary-request-duration"),
@@ -482,17 +484,25 @@ fn non_zero(duration: Duration) -> Option<Duration> {
     (!duration.is_zero()).then_some(duration)
 }
 
-fn progress_interval(interval: Duration) -> Result<Duration, String> {
+fn max_txn_ops(settings: &Settings, warnings: &mut Vec<String>) -> Result<usize, String> {
+    let max = settings.within("max-txn-ops")?;
+    if max == 0 {
+        let warning = "--max-txn-ops=0 does not mean unlimited: every transaction with an operation is refused";
+        warnings.push(warning.to_owned());
+    }
+    Ok(max)
+}
+
+fn progress_interval(interval: Duration, warnings: &mut Vec<String>) -> Duration {
     if interval.is_zero() {
-        return Ok(PROGRESS_INTERVAL_DEFAULT);
+        return PROGRESS_INTERVAL_DEFAULT;
     }
     if interval < PROGRESS_INTERVAL_MIN {
-        return Err(format!(
-            "--watch-progress-notify-interval must be at least {}ms (set to {interval:?})",
-            PROGRESS_INTERVAL_MIN.as_millis()
+        warnings.push(format!(
+            "raising --watch-progress-notify-interval from {interval:?} to its minimum of {PROGRESS_INTERVAL_MIN:?}"
         ));
     }
-    Ok(interval)
+    interval.max(PROGRESS_INTERVAL_MIN)
 }
 
 fn value_cache_limits(cache_bytes: u64) -> ValueCacheLimits {

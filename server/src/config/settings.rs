@@ -227,7 +227,7 @@ fn from_file(
     let text = read_file(path)
         .map_err(|error| match error.kind() {
             std::io::ErrorKind::InvalidData => {
-                "the file is not valid UTF-8: save it as UTF-8".to_owned()
+                "the file is not valid UTF-8 or UTF-16: save it as UTF-8".to_owned()
             }
             _ => error.to_string(),
         })

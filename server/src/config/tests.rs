@@ -362,8 +362,6 @@ fn conflicting_settings_are_rejected_with_etcd_error_texts() {
             "cipher suites cannot be configured when only TLS1.3 is enabled",
         ),
         (&["--log-level=loud"], "unrecognized level: \"loud\""),
-        (&["--watch-progress-notify-interval=1ms"], "at least 100ms"),
-        (&["--max-txn-ops=0"], "--max-txn-ops must be >0"),
         (&["--max-concurrent-streams=4294967296"], "out of range"),
     ] {
         let refusal = refusal(args);
@@ -657,6 +655,61 @@ fn an_unprotected_listener_causes_a_warning() {
 fn the_environment_can_name_the_config_file() {
     let config = config(&[], &[("ETCD_CONFIG_FILE", "x")], "name: a");
     assert_eq!(config.name, "a");
+}
+
+#[test]
+fn a_short_progress_interval_is_raised_to_the_minimum() {
+    let config = flags(&["--watch-progress-notify-interval=10ms"]);
+    assert_eq!(config.watch_progress_notify_interval.as_millis(), 100);
+}
+
+#[test]
+fn zero_transaction_operations_are_accepted_with_a_warning() {
+    let config = flags(&["--max-txn-ops=0"]);
+    assert_eq!(config.max_txn_ops, 0);
+    assert!(config.warnings.concat().contains("--max-txn-ops=0"));
+}
+
+#[test]
+fn a_config_file_may_be_utf16() {
+    for encode in [u16::to_le_bytes, u16::to_be_bytes] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let units = "\u{feff}name: é🔒\r\n".encode_utf16();
+        std::fs::write(&file, Vec::from_iter(units.flat_map(encode))).unwrap();
+        let loaded = load(&[format!("--config-file={}", file.path().display())], &[]);
+        assert!(matches!(loaded, Ok(Action::Serve(config)) if config.name == "é🔒"));
+    }
+}
+
+#[test]
+fn malformed_utf16_is_rejected() {
+    assert!(yaml::decode(b"\xff\xfea").is_err());
+    assert!(yaml::decode(b"\xff\xfe\x00\xd8").is_err());
+}
+
+#[test]
+fn a_text_setting_keeps_its_spelling() {
+    for name in
+        "010 1.10 1e3 0x1F +7 1_000 no True .Inf 123e4567 123456789012345678901234".split(' ')
+    {
+        for file in [
+            "name: @",
+            "name: '@'",
+            "name: [@ ]",
+            "{name: @}",
+            "\u{feff}# é\r\nname: @  # comment\r\n",
+            "name: 1\nname: @\n---\nname: 2",
+            "x: &a @\nname: *a",
+            "x: &a {name: @}\n<<: *a",
+        ] {
+            let file = file.replace('@', name);
+            assert_eq!(
+                config(&["--config-file=x"], &[], &file).name,
+                name,
+                "{file}"
+            );
+        }
+    }
 }
 
 #[test]
