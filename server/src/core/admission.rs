@@ -20,8 +20,6 @@ use crate::core::Core;
 const PAIR_OVERHEAD_BYTES: u64 = 256;
 /// Assumed storage cost of a lease.
 const LEASE_BYTES: u64 = 64;
-/// Assumed memory of a live key with a small value. The index keeps every live key in memory.
-const KEY_MEMORY_BYTES: u64 = 256;
 
 /// Rejects writes for which this member has no room.
 #[derive(Clone)]
@@ -69,9 +67,7 @@ impl Admission {
         let member_id = self.core.member_id();
         let raised = {
             let state = self.core.state().read();
-            if priority == Priority::Bulk {
-                self.check_memory(&state)?;
-            }
+            self.check_memory(&state, priority)?;
             if state.size_bytes().saturating_add(cost) < quota {
                 return Ok(());
             }
@@ -103,17 +99,24 @@ impl Admission {
 
     /// Checks that the index leaves half of the memory limit free, because a member that installs a snapshot briefly holds two
     /// indexes. Beyond the limit, every member would be killed, and again after each restart.
-    fn check_memory(&self, state: &State) -> Result<(), NoSpace> {
-        let (keys, history_bytes) = (state.key_count(), state.history_memory());
-        let used = keys as u64 * KEY_MEMORY_BYTES + history_bytes;
-        let is_exceeded = |limit: &u64| used > limit / 2;
+    ///
+    /// Acquisitions may use more, so that locks keep working. They still need a bound, because creating any small key with a lease
+    /// can pass for an acquisition.
+    pub(crate) fn check_memory(&self, state: &State, priority: Priority) -> Result<(), NoSpace> {
+        let (live_bytes, history_bytes) = (state.live_memory(), state.history_memory());
+        let is_exceeded = |limit: &u64| match priority {
+            Priority::Bulk => live_bytes + history_bytes > limit / 2,
+            Priority::Acquire => live_bytes > limit / 5 * 3,
+            Priority::Renewal | Priority::Release => false,
+        };
         let Some(memory_limit_bytes) = memory::limit_bytes().filter(is_exceeded) else {
             return Ok(());
         };
         counter!("baton_memory_refusals_total").increment(1);
         if self.logged.should_log(()) {
             tracing::warn!(
-                keys,
+                keys = state.key_count(),
+                live_bytes,
                 history_bytes,
                 memory_limit_bytes,
                 "refusing puts and pushes because keys and history fill half of the memory limit: delete keys, \

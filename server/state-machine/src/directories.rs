@@ -19,6 +19,7 @@ use baton_recipes_core::{RESERVED, run_once};
 use smallvec::SmallVec;
 
 use crate::key_range::KeyRange;
+use crate::memory;
 use crate::sorted::{Item, Slot, Sorted};
 
 /// A directory entry: the big-endian create revision, then the key without its directory. There can be millions, so typical
@@ -43,6 +44,13 @@ impl Created {
 
     fn name(&self) -> &[u8] {
         &self.0[REVISION..]
+    }
+
+    fn heap_memory(&self) -> u64 {
+        match self.0.spilled() {
+            true => memory::allocated(self.0.len()),
+            false => 0,
+        }
     }
 }
 
@@ -107,7 +115,11 @@ impl Directory {
 
 /// All directories that have live keys.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Directories(BTreeMap<Box<[u8]>, Directory>);
+pub(crate) struct Directories {
+    by_path: BTreeMap<Box<[u8]>, Directory>,
+    /// Estimated memory of the directories, and of the names that are not inline.
+    memory: u64,
+}
 
 /// Splits a key into directory and name. Returns `None` if it has no `/`.
 fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -170,32 +182,42 @@ impl Listing {
     }
 
     pub fn sorted(self) -> Directories {
+        let mut memory = 0;
         let sorted = self.0.into_iter().map(|(directory, mut keys)| {
+            memory += memory::of_directory(&directory);
+            memory += keys.iter().map(Created::heap_memory).sum::<u64>();
             keys.sort_unstable();
             let listed = Directory::of(&directory, keys.into_iter());
             (directory, listed)
         });
-        Directories(sorted.collect())
+        let by_path = sorted.collect();
+        Directories { by_path, memory }
     }
 }
 
 impl Directories {
+    pub fn memory(&self) -> u64 {
+        self.memory
+    }
+
     /// Adds a newly created key.
     pub fn add(&mut self, key: &[u8], revision: i64) {
         let Some((directory, name)) = split(key) else {
             return;
         };
         let created = Created::new(revision, name);
-        match self.0.get_mut(directory) {
+        match self.by_path.get_mut(directory) {
             Some(Directory { keys, weighted, .. }) => {
                 if let Err(place) = keys.search(created.key()) {
+                    self.memory += created.heap_memory();
                     keys.insert(place, created);
                     *weighted += usize::from(is_weighted(directory, name));
                 }
             }
             None => {
+                self.memory += memory::of_directory(directory) + created.heap_memory();
                 let one = Directory::of(directory, std::iter::once(created));
-                self.0.insert(directory.into(), one);
+                self.by_path.insert(directory.into(), one);
             }
         }
     }
@@ -205,23 +227,24 @@ impl Directories {
         let Some((path, name)) = split(key) else {
             return;
         };
-        let Some(directory) = self.0.get_mut(path) else {
+        let Some(directory) = self.by_path.get_mut(path) else {
             return;
         };
         let Ok(slot) = directory.keys.search(Created::new(created, name).key()) else {
             return;
         };
-        directory.keys.remove(slot);
+        self.memory -= directory.keys.remove(slot).heap_memory();
         directory.weighted -= usize::from(is_weighted(path, name));
         if slot != Slot::START {
             return;
         }
         directory.note_deletion(created, deleted);
         if directory.keys.is_empty() {
-            self.0.remove(path);
+            self.by_path.remove(path);
+            self.memory -= memory::of_directory(path);
         }
         for other in counterparts(path) {
-            if let Some(other) = self.0.get_mut(&other[..]) {
+            if let Some(other) = self.by_path.get_mut(&other[..]) {
                 other.note_deletion(created, deleted);
             }
         }
@@ -229,7 +252,7 @@ impl Directories {
 
     /// Returns the keys of the directories in `range`, ordered by directory and then by create revision.
     pub fn keys(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = Vec<u8>> {
-        let within = self.0.range::<[u8], _>(range.bounds());
+        let within = self.by_path.range::<[u8], _>(range.bounds());
         within.flat_map(|(path, directory)| {
             let keys = directory.keys.iter();
             keys.map(|key| [&path[..], key.name()].concat())
@@ -246,7 +269,7 @@ impl Directories {
         let start = start.and_then(|(key, revision)| Some((split(key)?, revision)));
         let first = start.map_or(&prefix[..], |((path, _), _)| path);
         let directories = self
-            .0
+            .by_path
             .range::<[u8], _>((Bound::Included(first), Bound::Unbounded));
         let mut slot = match (start, directories.clone().next()) {
             (Some(((path, name), revision)), Some((found, directory))) if **found == *path => {
@@ -279,7 +302,7 @@ impl Directories {
             [] => range.bounds(),
             _ => (Bound::Included(path), Bound::Included(path)),
         };
-        let within = self.0.range::<[u8], _>(bounds);
+        let within = self.by_path.range::<[u8], _>(bounds);
         Covering { within, prefix }
     }
 }
@@ -592,7 +615,7 @@ mod tests {
             let permit = format!("baton.recipes/semaphore/s/line/s{n}/{n}/1f");
             directories.add(permit.as_bytes(), n);
         }
-        assert_eq!(directories.0.len(), 5);
+        assert_eq!(directories.by_path.len(), 5);
     }
 
     #[test]

@@ -174,6 +174,11 @@ impl KeyEntry {
         self.older.as_deref().unwrap_or(&NONE)
     }
 
+    /// Whether the key is live and has superseded changes.
+    pub fn is_rewritten(&self) -> bool {
+        self.older.is_some() && self.live().is_some()
+    }
+
     /// All changes, oldest first.
     pub fn changes(&self) -> impl Iterator<Item = Visible<'_>> {
         self.changes_from(0)

@@ -13,6 +13,8 @@ use crate::key_range::KeyRange;
 const DELETED_KEY_MEMORY: u64 = 200;
 /// Estimated memory of a superseded change.
 const CHANGE_MEMORY: u64 = 12;
+/// Estimated memory of a live key's list of superseded changes, without the changes.
+const CHANGE_LIST_MEMORY: u64 = 128;
 /// Number of intervals into which a survey divides its revisions.
 const INTERVALS: i64 = 256;
 
@@ -37,7 +39,8 @@ impl State {
     pub fn history_memory(&self) -> u64 {
         let (deleted, key_bytes) = self.index.deleted_keys();
         let superseded = self.index.size().rows - (self.index.len() + deleted) as u64;
-        superseded * CHANGE_MEMORY + deleted as u64 * DELETED_KEY_MEMORY + key_bytes as u64
+        let lists = self.index.rewritten_keys() as u64 * CHANGE_LIST_MEMORY;
+        lists + superseded * CHANGE_MEMORY + deleted as u64 * DELETED_KEY_MEMORY + key_bytes as u64
     }
 }
 
@@ -92,9 +95,10 @@ impl HistorySurvey {
     }
 
     fn add_key(&mut self, entry: &KeyEntry) {
+        let live = entry.live().map(|(change, _)| change);
         let mut changes = entry.changes().map(|(change, _)| change).peekable();
         while let Some(change) = changes.next() {
-            let (removed_at, memory) = match (changes.peek(), change.is_tombstone()) {
+            let (removed_at, mut memory) = match (changes.peek(), change.is_tombstone()) {
                 (None, false) => return,
                 (None, true) => (
                     change.main + 1,
@@ -103,6 +107,9 @@ impl HistorySurvey {
                 (Some(_), true) => (change.main + 1, CHANGE_MEMORY),
                 (Some(next), false) => (next.main.max(change.main + 1), CHANGE_MEMORY),
             };
+            if changes.peek().is_some_and(|next| Some(*next) == live) {
+                memory += CHANGE_LIST_MEMORY;
+            }
             let bytes = u64::from(change.row_bytes);
             let size = HistorySize { bytes, memory };
             self.total += size;

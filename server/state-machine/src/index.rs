@@ -31,7 +31,7 @@ use crate::entry::{KeyEntry, Visible, with_value};
 use crate::key_range::KeyRange;
 use crate::sorted::{Slot, Sorted};
 use crate::values::Values;
-use crate::{Archive, Event, EventKind, Previous, Rev, RowChange, rows};
+use crate::{Archive, Event, EventKind, Previous, Rev, RowChange, memory, rows};
 
 fn row_bytes(row: &RowChange) -> u32 {
     let len = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
@@ -53,6 +53,10 @@ pub(crate) type Keys = Sorted<KeyEntry>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Index {
     live: Keys,
+    /// Estimated memory of the keys in `live`, without their history.
+    key_memory: u64,
+    /// Number of keys in `live` that have superseded changes.
+    rewritten: usize,
     /// Deleted keys whose tombstone or older changes are still readable.
     deleted: Keys,
     /// Total length of the keys in `deleted`.
@@ -166,6 +170,8 @@ impl Index {
         values: Values,
     ) -> Self {
         Self {
+            key_memory: live.iter().map(|entry| memory::of_key(entry.key())).sum(),
+            rewritten: live.iter().filter(|entry| entry.is_rewritten()).count(),
             deleted_key_bytes: deleted.iter().map(|entry| entry.key().len()).sum(),
             live,
             deleted,
@@ -220,6 +226,16 @@ impl Index {
     /// Number and total length of the deleted keys that compaction has yet to remove.
     pub fn deleted_keys(&self) -> (usize, usize) {
         (self.deleted.len(), self.deleted_key_bytes)
+    }
+
+    /// Number of live keys that have superseded changes.
+    pub fn rewritten_keys(&self) -> usize {
+        self.rewritten
+    }
+
+    /// Estimated memory of the live keys and their directories.
+    pub fn live_memory(&self) -> u64 {
+        self.key_memory + self.directories.memory()
     }
 
     pub fn size(&self) -> Size {
@@ -343,7 +359,9 @@ impl Index {
         self.values.add(&kv.value);
         match place {
             Ok(place) => {
-                let value = self.live.get_mut(place).push(&change, value);
+                let entry = self.live.get_mut(place);
+                self.rewritten += usize::from(entry.older().is_empty());
+                let value = entry.push(&change, value);
                 self.values.remove(value.as_deref());
                 if let Some(before) = before {
                     repeated = before.main == rev.main;
@@ -354,6 +372,7 @@ impl Index {
                 let entry = match remove(&mut self.deleted, &kv.key) {
                     Some(mut entry) => {
                         self.deleted_key_bytes -= kv.key.len();
+                        self.rewritten += 1;
                         repeated = entry.newest().main == rev.main;
                         entry.push(&change, value);
                         entry
@@ -361,6 +380,7 @@ impl Index {
                     None => KeyEntry::new(&kv.key, &change, value),
                 };
                 self.live.insert(place, entry);
+                self.key_memory += memory::of_key(&kv.key);
                 self.directories.add(&kv.key, change.create_revision);
             }
         }
@@ -409,6 +429,8 @@ impl Index {
             version: 0,
             lease: 0,
         };
+        self.key_memory -= memory::of_key(&key);
+        self.rewritten -= usize::from(entry.is_rewritten());
         let value = entry.push(&tombstone, Some(&[]));
         self.values.remove(value.as_deref());
         self.deleted_key_bytes += key.len();
@@ -455,9 +477,11 @@ impl Index {
                 next = Some(Bytes::copy_from_slice(entry.key()));
                 break;
             }
+            let was_rewritten = entry.is_rewritten();
             if entry.compact(revision, max - removed.len(), &mut removed) {
                 emptied.push(Bytes::copy_from_slice(entry.key()));
             }
+            self.rewritten -= usize::from(was_rewritten && entry.older().is_empty());
             // This key may have more changes to remove.
             if removed.len() >= max {
                 next = Some(Bytes::copy_from_slice(entry.key()));

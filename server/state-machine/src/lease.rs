@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{RowChange, rows};
+use crate::{RowChange, memory, rows};
 
 /// A lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +37,8 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<i64, Lease>,
     /// Bytes of their rows.
     bytes: u64,
+    /// Estimated memory of their copies of the attached keys.
+    key_memory: u64,
     /// The caller of the entry being applied, if its permissions are restricted.
     pub writer: Option<Writer>,
     /// Caches, per lease, a caller that may write all of its keys. Otherwise every put would recheck all the lease's keys.
@@ -60,6 +62,14 @@ impl LeaseTable {
 
     pub fn from(&self, id: i64) -> impl Iterator<Item = (i64, &Lease)> {
         self.leases.range(id..).map(|(id, lease)| (*id, lease))
+    }
+
+    pub fn len(&self) -> usize {
+        self.leases.len()
+    }
+
+    pub fn key_memory(&self) -> u64 {
+        self.key_memory
     }
 
     pub fn bytes(&self) -> u64 {
@@ -87,6 +97,9 @@ impl LeaseTable {
         let lease = self.leases.remove(&id)?;
         self.known.remove(&id);
         self.bytes -= rows::lease(id, lease.ttl, lease.ttl_ms).bytes();
+        for key in &lease.keys {
+            self.key_memory -= memory::of_attachment(key);
+        }
         Some(lease)
     }
 
@@ -109,7 +122,10 @@ impl LeaseTable {
         }
         match self.leases.get_mut(&id) {
             Some(lease) => {
-                lease.keys.insert(key);
+                let memory = memory::of_attachment(&key);
+                if lease.keys.insert(key) {
+                    self.key_memory += memory;
+                }
                 true
             }
             None => false,
@@ -118,8 +134,10 @@ impl LeaseTable {
 
     /// Detaches a key, where the lease still exists.
     pub fn detach(&mut self, id: i64, key: &[u8]) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            lease.keys.remove(key);
+        if let Some(lease) = self.leases.get_mut(&id)
+            && lease.keys.remove(key)
+        {
+            self.key_memory -= memory::of_attachment(key);
         }
     }
 }

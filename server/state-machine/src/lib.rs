@@ -34,6 +34,7 @@ mod key_range;
 mod lease;
 mod load;
 mod members;
+mod memory;
 pub mod mutants;
 mod prefixes;
 mod queue;

@@ -144,6 +144,8 @@ impl<T: Item> Sorted<T> {
     pub fn of(items: impl Iterator<Item = T>) -> Self {
         let mut items = items.peekable();
         let mut sorted = Self::default();
+        // Many collections never get a second block.
+        sorted.blocks.reserve_exact(1);
         while items.peek().is_some() {
             let mut block: Vec<_> = items.by_ref().take(BLOCK).collect();
             block.shrink_to_fit();

@@ -102,15 +102,30 @@ async fn history_is_compacted_before_it_exhausts_the_memory() {
 
 #[tokio::test]
 async fn live_keys_that_fill_the_memory_stop_puts_but_not_locks() {
-    let cluster = start(&["--memory-limit-bytes=5250"]).await;
+    let cluster = start(&["--memory-limit-bytes=20000"]).await;
     let client = cluster.members[0].client();
-    for number in 0..11 {
+    for number in 0..54 {
         client.put(format!("k/{number}"), "").await.expect("a put");
     }
     let refused = client.kv().put(leased_put("more", "", 0)).await;
     assert_eq!(refused.expect_err("a bulk write").message(), NO_SPACE);
     let lease = grant(&client, 600).await;
     acquire(&client, "lock", lease).await;
+}
+
+#[tokio::test]
+async fn keys_that_pass_for_locks_cannot_exhaust_the_memory() {
+    let cluster = start(&["--memory-limit-bytes=30000"]).await;
+    let client = cluster.members[0].client();
+    let lease = grant(&client, 600).await;
+    // Each key is in memory three times.
+    for number in 0..10 {
+        let put = leased_put(format!("{number:01000}/{lease:x}"), "", lease);
+        if let Err(refusal) = client.kv().put(put).await {
+            return assert_eq!(refusal.message(), NO_SPACE);
+        }
+    }
+    panic!("all keys were accepted");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod costs;
 mod feature_levels;
 mod holds;
+mod key_memory;
 mod leadership;
 mod leases;
 mod schedules;

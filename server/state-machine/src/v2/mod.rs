@@ -115,6 +115,11 @@ impl Tree {
         }
     }
 
+    /// Number of nodes, without the root.
+    pub(crate) fn node_count(&self) -> usize {
+        self.nodes.len() - 1
+    }
+
     /// Bytes of its rows.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
