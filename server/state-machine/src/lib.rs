@@ -70,7 +70,7 @@ pub use key_range::KeyRange;
 pub use lease::Lease;
 pub use load::{LoadError, Loading};
 pub use queue::QueueStepOutcome;
-pub use quota_usage::{QuotaExceeded, Resource, Usage, queue_of_prefix};
+pub use quota_usage::{QUOTA_METADATA_LEVEL, QuotaExceeded, Resource, Usage, queue_of_prefix};
 pub use quotas::{QUOTAS_MAX, Quotas, StorageQuota};
 pub use range_scan::RangeScan;
 pub use rows::{COMPACT as COMPACT_KEY, Rev};

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use crate::applied::Changes;
 use crate::mutants::{Mutant, planted};
 use crate::prefixes::prefixes_of;
-use crate::quota_usage::{QuotaExceeded, Resource, Usage};
+use crate::quota_usage::{QUOTA_METADATA_LEVEL, QuotaExceeded, Resource, Usage};
 use crate::quotas::{QUOTAS_MAX, Quotas, value_len};
 use crate::txn::{Branches, taken};
 use crate::{ApplyError, Effect, KeyRange, Response, State};
@@ -173,9 +173,15 @@ impl<'a> Writes<'a> {
         for (&prefix, after) in usage_after.iter().rev() {
             let quota = &self.state.quotas.by_prefix[prefix];
             let (limits, before) = (quota.limits, quota.usage);
+            let adds_data = after.data_bytes > before.data_bytes;
+            let (bytes_before, bytes_after) =
+                match adds_data && self.state.command_level >= QUOTA_METADATA_LEVEL {
+                    true => (before.bytes, after.bytes),
+                    false => (before.data_bytes, after.data_bytes),
+                };
             for (resource, limit, used, after) in [
                 (Resource::Keys, limits.max_keys, before.keys, after.keys),
-                (Resource::Bytes, limits.max_bytes, before.bytes, after.bytes),
+                (Resource::Bytes, limits.max_bytes, bytes_before, bytes_after),
             ] {
                 if let Some(limit) = limit.filter(|limit| after > used.max(*limit)) {
                     return Err(ApplyError::QuotaExceeded(Arc::new(QuotaExceeded {

@@ -1,8 +1,9 @@
 //! How much of a [quota](crate::quotas) a key uses, and the error for a write that would exceed one.
 //!
-//! A job counts as one key, with the size of its payload's key and value. The other keys of a queue, such as claims, retry
-//! metadata and settings, are free, and so are the session keys that the Rust library writes with each of them. Only pushes and
-//! schedules therefore increase a queue's usage, and a full queue can always be paused and drained.
+//! A job counts as one key, with the size of its payload's key and value. The other keys of a queue, such as deduplication keys,
+//! claims and settings, are *metadata*, and so are the session keys that the Rust library writes with each of them. Metadata
+//! takes room from later pushes, but a write that adds only metadata is never refused, so a full queue can always be paused and
+//! drained.
 //!
 //! These rules decide whether an entry takes effect, so changing them requires a new feature level. For that reason they do not
 //! reuse the recipes' own classification of keys.
@@ -13,31 +14,41 @@ use std::ops::{AddAssign, SubAssign};
 use baton_recipes_core::job_queue::PREFIX as QUEUES;
 use bytes::Bytes;
 
+/// First feature level at which metadata counts toward a byte limit.
+pub const QUOTA_METADATA_LEVEL: u32 = 14;
+
+/// Size up to which a key of a worker, a session or a setting is free, so that an empty queue normally has no usage.
+const FREE_BYTES_MAX: u64 = 256;
+
 /// A number of live keys, and the total size of those keys and their values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Number of keys or jobs.
     pub keys: u64,
-    /// Size in bytes.
+    /// Size in bytes, including metadata.
     pub bytes: u64,
+    /// The part of `bytes` that is not metadata.
+    pub(crate) data_bytes: u64,
 }
 
 impl Usage {
     /// Returns the usage of one key.
     pub(crate) fn of(key: &[u8], value_len: usize) -> Self {
-        let key_len = match queue_directory(key) {
-            // The first failure of a job moves its payload from `job/` to `body/`, which must not increase the usage.
-            Some(b"body") => key.len() - 1,
-            Some(
-                b"item" | b"later" | b"dead" | b"group" | b"dedup" | b"claim" | b"attempt"
-                | b"line" | b"config",
-            ) => return Self::default(),
-            _ if is_session_key(key) => return Self::default(),
-            _ => key.len(),
+        let size = (key.len() + value_len) as u64;
+        let unless_small = if size > FREE_BYTES_MAX { size } else { 0 };
+        let (keys, bytes) = match queue_directory(key) {
+            // The first failure of a job moves its payload from `job/` to `body/`, which must not add data.
+            Some(b"body") => (1, size - 1),
+            Some(b"item" | b"later" | b"dead" | b"group" | b"dedup") => (0, size),
+            Some(b"claim" | b"attempt" | b"line" | b"config") => (0, unless_small),
+            _ if is_session_key(key) => (0, unless_small),
+            _ => (1, size),
         };
+        let data_bytes = if keys == 0 { 0 } else { bytes };
         Self {
-            keys: 1,
-            bytes: (key_len + value_len) as u64,
+            keys,
+            bytes,
+            data_bytes,
         }
     }
 }
@@ -46,6 +57,7 @@ impl AddAssign for Usage {
     fn add_assign(&mut self, other: Self) {
         self.keys += other.keys;
         self.bytes += other.bytes;
+        self.data_bytes += other.data_bytes;
     }
 }
 
@@ -53,6 +65,7 @@ impl SubAssign for Usage {
     fn sub_assign(&mut self, other: Self) {
         self.keys -= other.keys;
         self.bytes -= other.bytes;
+        self.data_bytes -= other.data_bytes;
     }
 }
 

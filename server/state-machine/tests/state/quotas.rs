@@ -31,7 +31,7 @@ fn quota(prefix: &str, max_keys: Option<u64>, max_bytes: Option<u64>) -> SetQuot
 }
 
 fn usage(world: &World, prefix: &str) -> (u64, u64) {
-    let Usage { keys, bytes } = world.state.quotas().by_prefix()[prefix.as_bytes()].usage;
+    let Usage { keys, bytes, .. } = world.state.quotas().by_prefix()[prefix.as_bytes()].usage;
     (keys, bytes)
 }
 

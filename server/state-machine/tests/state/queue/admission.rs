@@ -4,7 +4,7 @@ use baton_proto::authpb::permission::Type::Readwrite;
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use baton_proto::log::{AddGuard, Command, QueueWrite, QuotaLimits, QuotaSubject, SetQuota};
-use baton_state_machine::ApplyError;
+use baton_state_machine::{ApplyError, QUOTA_METADATA_LEVEL};
 
 use super::*;
 use crate::auth::{allow, caller, with_auth_enabled};
@@ -112,6 +112,74 @@ fn a_quota_refuses_a_whole_push_but_lets_the_queue_drain() {
     let jobs = world.take(2);
     world.step(finish(&jobs, Action::Fail));
     assert_eq!(world.count(Dir::Later), 2);
+}
+
+/// Returns a world at a feature level, whose queue is limited to 1,000 bytes.
+fn with_byte_quota(level: u32) -> World {
+    let mut world = World { level, ..world() };
+    world.apply(SetQuota {
+        subject: Some(QuotaSubject {
+            prefix: bytes(keys().root()),
+            ..QuotaSubject::default()
+        }),
+        limits: Some(QuotaLimits {
+            max_bytes: Some(1000),
+            ..QuotaLimits::default()
+        }),
+    });
+    world
+}
+
+fn pushes_with_large_metadata() -> [QueueStep; 2] {
+    let (group, key) = ("g".repeat(1000), "k".repeat(1000));
+    [
+        QueuePush { group, ..job("a") },
+        QueuePush { key, ..job("b") },
+    ]
+    .map(|job| push([job]))
+}
+
+#[test]
+fn groups_and_deduplication_keys_count_toward_a_quota() {
+    for step in pushes_with_large_metadata() {
+        let refusal = with_byte_quota(QUOTA_METADATA_LEVEL).rejected(step);
+        assert!(matches!(refusal, ApplyError::QuotaExceeded(_)));
+    }
+}
+
+#[test]
+fn metadata_is_free_for_entries_of_earlier_feature_levels() {
+    let mut world = with_byte_quota(QUOTA_METADATA_LEVEL - 1);
+    for step in pushes_with_large_metadata() {
+        world.step(step);
+    }
+}
+
+#[test]
+fn a_queue_that_is_full_of_metadata_drains() {
+    let mut world = with_byte_quota(0);
+    for step in pushes_with_large_metadata() {
+        world.step(step);
+    }
+    world.step(push([job("plain")]));
+    world.level = QUOTA_METADATA_LEVEL;
+    let jobs = world.take(3);
+    world.step(finish(&jobs, Action::Fail));
+    assert_eq!(world.count(Dir::Later), 3);
+}
+
+#[test]
+fn a_large_label_takes_room_from_pushes() {
+    let mut world = with_byte_quota(QUOTA_METADATA_LEVEL);
+    world.step(push([job("a")]));
+    let mut step = claim(1);
+    step.claims[0].label = bytes(&"w".repeat(1000));
+    world.step(step);
+    let refusal = world.rejected(QueueStep {
+        seed: 2,
+        ..push([job("b")])
+    });
+    assert!(matches!(refusal, ApplyError::QuotaExceeded(_)));
 }
 
 #[test]
