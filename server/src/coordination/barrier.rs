@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::{Coordinator, KEEPALIVE_INTERVAL, Responses};
 use crate::rpc::error::RpcError;
+use crate::rpc::field_limits;
 use crate::rpc::validate::check_unreserved;
 
 /// Validates a barrier's name and returns its key.
@@ -29,6 +30,7 @@ pub(crate) async fn close(
     caller: &Caller,
     key: Bytes,
 ) -> Result<(), RpcError> {
+    field_limits::barrier(&key)?;
     coordinator
         .rpc
         .write(caller, barrier::close(&key))

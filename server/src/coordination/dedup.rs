@@ -14,7 +14,7 @@ use tonic::{Code, Request, Status};
 use super::Coordinator;
 use crate::base::chaos::{Mutant, planted};
 use crate::rpc::error::RpcError;
-use crate::rpc::metadata;
+use crate::rpc::{field_limits, metadata};
 
 /// Attaches the note that is remembered with a write. Usually the note is the call's response.
 pub(crate) fn with_note<'a>(caller: &'a Caller, note: &impl Message) -> Cow<'a, Caller> {
@@ -62,6 +62,7 @@ impl Coordinator {
             caller.retry_id = metadata::request_id(request.metadata())?;
         }
         let request = request.into_inner();
+        field_limits::write(&request)?;
         if !caller.retry_id.is_empty() {
             let asked = crc32c::crc32c(what.as_bytes());
             caller.call = Some(Call {

@@ -1,6 +1,7 @@
 //! The steps that all client calls share: admission, validation, proposing, response headers and the error table.
 
 pub(crate) mod error;
+pub(crate) mod field_limits;
 pub(crate) mod header;
 mod lease;
 mod limits;

@@ -23,24 +23,6 @@ const TOTAL_OPS_FACTOR: usize = 8;
 /// Maximum lease TTL, in seconds.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
-/// Maximum length of a user or role name, in bytes. The name becomes a key of the state store, which aborts above 65,535 bytes.
-const AUTH_NAME_BYTES_MAX: usize = 65_000;
-
-/// Validates the name of a new user or role.
-///
-/// # Errors
-/// The name is too long.
-pub fn auth_name(name: &str) -> Result<(), RpcError> {
-    if name.len() > AUTH_NAME_BYTES_MAX {
-        let why = format!(
-            "`name` has {} bytes, but must have at most {AUTH_NAME_BYTES_MAX}",
-            name.len()
-        );
-        return Err(RpcError::InvalidField(why.into()));
-    }
-    Ok(())
-}
-
 /// Validates a lease grant.
 ///
 /// # Errors

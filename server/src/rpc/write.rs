@@ -7,7 +7,7 @@ use prost::Message;
 
 use super::Context;
 use super::error::RpcError;
-use super::{Limits, header, priority, validate};
+use super::{Limits, field_limits, header, priority, validate};
 use crate::base::core_thread;
 use crate::core::Committed;
 use crate::core::admission::{lease_cost, put_cost, txn_cost};
@@ -171,7 +171,7 @@ impl Write for pb::LeaseGrantRequest {
 
 impl Write for pb::AuthUserAddRequest {
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
-        validate::auth_name(&self.name)
+        Ok(field_limits::key("name", &self.name)?)
     }
 
     header!();
@@ -179,7 +179,19 @@ impl Write for pb::AuthUserAddRequest {
 
 impl Write for pb::AuthRoleAddRequest {
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
-        validate::auth_name(&self.name)
+        Ok(field_limits::key("name", &self.name)?)
+    }
+
+    header!();
+}
+
+impl Write for pb::AuthRoleGrantPermissionRequest {
+    fn validate(&self, _: &Limits) -> Result<(), RpcError> {
+        if let Some(permission) = &self.perm {
+            field_limits::key("perm.key", &permission.key)?;
+            field_limits::key("perm.range_end", &permission.range_end)?;
+        }
+        Ok(())
     }
 
     header!();
@@ -197,7 +209,6 @@ without_cost! {
     AuthEnableRequest AuthDisableRequest
     AuthUserDeleteRequest AuthUserChangePasswordRequest
     AuthUserGrantRoleRequest AuthUserRevokeRoleRequest
-    AuthRoleDeleteRequest
-    AuthRoleGrantPermissionRequest AuthRoleRevokePermissionRequest
+    AuthRoleDeleteRequest AuthRoleRevokePermissionRequest
     CompactionRequest LeaseRevokeRequest
 }

@@ -18,6 +18,8 @@ mod error_reasons;
 mod etcd_import;
 mod etcdctl;
 mod etcdctl_failover;
+mod extreme_requests;
+mod field_limits;
 mod field_validation;
 mod file_descriptors;
 mod gateway;

@@ -9,6 +9,7 @@ use super::auth_interceptor::Authenticator;
 use crate::config::{Url, member_id};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
+use crate::rpc::field_limits;
 use crate::rpc::header;
 
 pub(super) struct Cluster {
@@ -32,6 +33,7 @@ impl Cluster {
 
 /// Validates peer URLs and sorts them as the member ID derivation requires.
 fn peer_urls(urls: &[String]) -> Result<Vec<String>, RpcError> {
+    field_limits::peer_urls(urls)?;
     let urls = Url::parse_peers(urls).map_err(|_| RpcError::MemberUrlsInvalid)?;
     Ok(urls.iter().map(Url::to_string).collect())
 }

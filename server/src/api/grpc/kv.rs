@@ -18,7 +18,7 @@ use crate::core::overload::Reservation;
 use crate::core::scan::{self, ScanError};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
-use crate::rpc::{header, metadata, validate};
+use crate::rpc::{field_limits, header, metadata, validate};
 
 /// Number of key-value pairs in the first message of a streamed range.
 const STREAM_FIRST_PAIRS: usize = 10;
@@ -172,6 +172,7 @@ impl pb::kv_server::Kv for Kv {
         request: Request<pb::PutRequest>,
     ) -> Result<Response<pb::PutResponse>, Status> {
         let caller = self.admit(&request)?;
+        field_limits::put(request.get_ref()).map_err(RpcError::from)?;
         let response = self.rpc.write(&caller, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -197,6 +198,7 @@ impl pb::kv_server::Kv for Kv {
         }
         let (response, reservation) = match State::is_write_txn(&request) {
             true => {
+                field_limits::txn(&request).map_err(RpcError::from)?;
                 let response = self.rpc.write(&caller, request).await?;
                 let reservation = self.rpc.core.charge_response(response.encoded_len());
                 (response, reservation)

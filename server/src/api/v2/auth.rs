@@ -588,7 +588,9 @@ fn root_role() -> HttpError {
 
 fn write_error(refusal: error::Refusal) -> HttpError {
     let why = match refusal.code {
-        error::RAFT_INTERNAL => String::from_utf8_lossy(&refusal.cause).into_owned(),
+        error::RAFT_INTERNAL | error::INVALID_FIELD => {
+            String::from_utf8_lossy(&refusal.cause).into_owned()
+        }
         _ => "auth: Conflict with a concurrent update: retry the request".to_owned(),
     };
     refuse(error::status(refusal.code), why)

@@ -25,6 +25,7 @@ use crate::core::ProposeError;
 use crate::core::admission::pair_cost;
 use crate::core::proposal::Proposal;
 use crate::rpc::error::RpcError;
+use crate::rpc::field_limits;
 
 const METHODS: &str = "HEAD,GET,PUT,POST,DELETE";
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -224,6 +225,14 @@ impl V2 {
     ) -> Result<Arc<V2Event>, Refusal> {
         let grows = self.core.state().read().v2().grows_by(&change);
         if grows {
+            if change.in_order || self.core.state().read().v2().get(&change.key).is_none() {
+                let checked = field_limits::key("key", &change.key);
+                checked.map_err(|why| request_error(error::INVALID_FIELD, why.to_string()))?;
+            }
+            let memory = self
+                .admission
+                .check_memory(&self.core.state().read(), Priority::Bulk);
+            memory.map_err(raft_error)?;
             // Account for parent directories that may be created, each of which stores its full path.
             let slashes = change.key.iter().enumerate();
             let above = slashes.filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);

@@ -12,6 +12,7 @@ use super::{V2, json};
 use crate::api::http::{Answer, BodyError, answer, error, method_not_allowed};
 use crate::config::{Url, member_id};
 use crate::core::MembersError;
+use crate::rpc::field_limits;
 
 pub(super) const JSON: &str = "application/json";
 
@@ -198,6 +199,7 @@ fn parse_peer_urls(
     if wanted.peer_urls.is_empty() {
         return Err(invalid("no valid URLs given".to_owned()));
     }
+    field_limits::peer_urls(&wanted.peer_urls).map_err(|why| invalid(why.to_string()))?;
     let urls = Url::parse_peers(&wanted.peer_urls).map_err(invalid)?;
     Ok(urls.iter().map(Url::to_string).collect())
 }

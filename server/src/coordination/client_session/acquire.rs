@@ -23,6 +23,7 @@ use crate::coordination::{Coordinator, shards};
 use crate::core::admission::txn_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
+use crate::rpc::field_limits;
 
 /// A validated request.
 struct Acquisition<'a> {
@@ -41,6 +42,7 @@ pub(crate) async fn acquire(
     caller: &Caller,
     request: pb::AcquireRequest,
 ) -> Result<pb::HoldStatus, RpcError> {
+    field_limits::acquire(&request)?;
     let call = Acquisition::parse(coordinator, caller, request)?;
     let (hold, is_new) = call.enter().await?;
     let hold = Tracked::new(coordinator, hold);

@@ -38,6 +38,7 @@ use crate::base::clock::uptime;
 use crate::base::core_thread::pausable;
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
+use crate::rpc::field_limits;
 use loss::Loss;
 
 pub(super) use target::Target;
@@ -134,6 +135,7 @@ impl Hold {
         mut request: pb::HoldRequest,
     ) -> Result<Self, RpcError> {
         let began = uptime();
+        field_limits::hold(&request)?;
         let task = run_once::Task::open(&coordinator, &caller, &request).await?;
         let target = Target::parse(&mut request)?;
         let is_joined = request.session != 0;

@@ -1,0 +1,204 @@
+//! Size limits on the client-supplied fields that are stored. `docs/quotas.md` lists them.
+//!
+//! Earlier releases stored longer fields. The limits therefore apply only before a request is proposed, and only to requests that
+//! create something: reading, draining and deleting accept any name. Values and payloads are limited by the request size.
+
+use std::any::Any;
+
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::etcdserverpb::{PutRequest, TxnRequest};
+use baton_proto::v1::{self as pb, acquire_request, hold_request};
+use baton_recipes_core::job_queue::{Dir, split_key};
+use baton_recipes_core::wait_queue::keys::session_lease;
+
+use super::error::RpcError;
+
+/// Maximum length of a name, a label or similar text.
+const NAME_BYTES_MAX: usize = 4096;
+/// Maximum length of a field that contains several names or becomes a key of the state store, which aborts above 65,535 bytes.
+const KEY_BYTES_MAX: usize = 65_000;
+
+/// Error for a field that exceeds its limit.
+#[derive(Debug, thiserror::Error)]
+#[error("`{field}` has {len} bytes, but must have at most {max}")]
+pub(crate) struct TooLong {
+    field: &'static str,
+    len: usize,
+    max: usize,
+}
+
+impl From<TooLong> for RpcError {
+    fn from(error: TooLong) -> Self {
+        Self::InvalidField(error.to_string().into())
+    }
+}
+
+type Checked = Result<(), TooLong>;
+
+fn check(field: &'static str, len: usize, max: usize) -> Checked {
+    match len > max {
+        true => Err(TooLong { field, len, max }),
+        false => Ok(()),
+    }
+}
+
+fn name(field: &'static str, value: impl AsRef<[u8]>) -> Checked {
+    check(field, value.as_ref().len(), NAME_BYTES_MAX)
+}
+
+/// Checks a field against [`KEY_BYTES_MAX`].
+pub(crate) fn key(field: &'static str, value: impl AsRef<[u8]>) -> Checked {
+    check(field, value.as_ref().len(), KEY_BYTES_MAX)
+}
+
+/// Checks the total length of a member's peer URLs.
+pub(crate) fn peer_urls(urls: &[String]) -> Checked {
+    name("peerURLs", urls.concat())
+}
+
+/// Checks a unary write of `baton.v1`. Sessions, shards, schedules, guards and quotas check their own, lower limits.
+pub(crate) fn write(request: &dyn Any) -> Checked {
+    macro_rules! names {
+        ($($message:ident: $($field:ident),+;)+) => {$(
+            if let Some(request) = request.downcast_ref::<pb::$message>() {
+                $(name(stringify!($field), &request.$field)?;)+
+            }
+        )+};
+    }
+    names! {
+        AcquireRateRequest: limiter;
+        ArriveAtLatchRequest: latch, who;
+        AskToReleaseRequest: reason;
+        NextJobsRequest: value;
+        PauseQueueRequest: queue;
+        PushJobRequest: queue, group, key;
+        PushJobsRequest: queue;
+        SetLimitRequest: semaphore;
+        TakeJobsRequest: value;
+    }
+    if let Some(pb::PushJobsRequest { jobs, .. }) = request.downcast_ref() {
+        for job in jobs {
+            name("group", &job.group)?;
+            name("key", &job.key)?;
+        }
+    }
+    if let Some(pb::CountRequest { counter, add }) = request.downcast_ref()
+        && *add != 0
+    {
+        name("counter", counter)?;
+    }
+    if let Some(pb::SetQueuePolicyRequest { queue, policy, .. }) = request.downcast_ref()
+        && policy.is_some_and(|policy| policy != pb::QueuePolicy::default())
+    {
+        name("queue", queue)?;
+    }
+    if let Some(pb::SetScheduleRequest {
+        schedule: Some(schedule),
+    }) = request.downcast_ref()
+    {
+        name("queue", &schedule.queue)?;
+    }
+    Ok(())
+}
+
+/// Checks the name of a barrier that is being closed.
+pub(crate) fn barrier(barrier: &[u8]) -> Checked {
+    name("barrier", barrier)
+}
+
+/// Checks a `Hold` request.
+pub(crate) fn hold(request: &pb::HoldRequest) -> Checked {
+    use hold_request::What;
+    // A hold from before an upgrade must be resumable.
+    if request.fencing_token != 0 {
+        return Ok(());
+    }
+    match &request.what {
+        Some(What::Lock(lock)) => name("lock", lock)?,
+        Some(What::Election(election)) => name("election", election)?,
+        Some(What::Semaphore(semaphore)) => name("semaphore", semaphore)?,
+        Some(What::Service(service)) => name("service", service)?,
+        Some(What::Group(group)) => name("group", group)?,
+        Some(What::Once(once)) => name("once", once)?,
+        Some(What::Queue(_)) => name("value", &request.value)?,
+        None => {}
+    }
+    hold_options(&request.also, &request.member, request.instance.as_ref())
+}
+
+/// Checks an `Acquire` request.
+pub(crate) fn acquire(request: &pb::AcquireRequest) -> Checked {
+    use acquire_request::What;
+    match &request.what {
+        Some(What::Lock(lock)) => name("lock", lock)?,
+        Some(What::Election(election)) => name("election", election)?,
+        Some(What::Semaphore(semaphore)) => name("semaphore", semaphore)?,
+        Some(What::Service(service)) => name("service", service)?,
+        Some(What::Group(group)) => name("group", group)?,
+        Some(What::ShardGroup(_)) | None => {}
+    }
+    hold_options(&request.also, &request.member, request.instance.as_ref())
+}
+
+fn hold_options(also: &[String], member: &str, instance: Option<&pb::Instance>) -> Checked {
+    also.iter().try_for_each(|lock| name("also", lock))?;
+    if let Some(instance) = instance {
+        name("instance.id", &instance.id)?;
+        name("instance.address", &instance.address)?;
+    }
+    name("member", member)
+}
+
+/// Checks a client's put of a queue's or a session's key. Quotas never refuse most of these keys.
+pub(crate) fn put(put: &PutRequest) -> Checked {
+    put_in(put, false)
+}
+
+/// Applies [`put`] to all branches of a client's transaction.
+pub(crate) fn txn(txn: &TxnRequest) -> Checked {
+    txn_in(txn, false)
+}
+
+fn txn_in(txn: &TxnRequest, is_move: bool) -> Checked {
+    for branch in [&txn.success, &txn.failure] {
+        let ops = || branch.iter().filter_map(|op| op.request.as_ref());
+        let is_move = is_move || ops().any(|op| matches!(op, Request::RequestDeleteRange(_)));
+        for op in ops() {
+            match op {
+                Request::RequestPut(put) => put_in(put, is_move)?,
+                Request::RequestTxn(nested) => txn_in(nested, is_move)?,
+                Request::RequestRange(_) | Request::RequestDeleteRange(_) => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+/// `is_move` means that the put accompanies a deletion, as in every transition of an existing job.
+fn put_in(put: &PutRequest, is_move: bool) -> Checked {
+    let Some((queue, dir)) = split_key(&put.key) else {
+        if session_lease(&put.key).is_some() {
+            name("session key", &put.key)?;
+            name("session label", &put.value)?;
+        }
+        return Ok(());
+    };
+    let is_slash = |byte: &u8| *byte == b'/';
+    // The key is `baton.recipes/queue/<queue>/<dir>/<tail>`.
+    let tail = put.key.splitn(5, is_slash).nth(4).unwrap_or_default();
+    match dir {
+        Dir::Claim | Dir::Attempt | Dir::Line => name("worker label", &put.value)?,
+        Dir::Config => name("queue setting", &put.value)?,
+        _ if is_move => return Ok(()),
+        Dir::Job | Dir::Body | Dir::Schedule => name("queue", queue)?,
+        Dir::Item | Dir::Later | Dir::Dead | Dir::Group | Dir::Dedup => {
+            key("job metadata", &put.value)?
+        }
+    }
+    match dir {
+        Dir::Group => tail
+            .splitn(2, is_slash)
+            .try_for_each(|part| name("group", part)),
+        _ => name("key", tail),
+    }
+}
