@@ -43,6 +43,18 @@ pub enum FileKind {
     Meta,
 }
 
+/// The data with which a member restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DiskState {
+    /// All acknowledged writes.
+    Intact,
+    /// All but the latest writes, because the member stopped first.
+    Stale,
+    /// An empty data directory.
+    Wiped,
+}
+
 /// The action at a failpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -569,6 +581,34 @@ faults! {
     Backup { target: Target } in Upkeep {
         not_simulated("the server creates backups on a separate thread")
     }
+    /// The disk hangs until clients have written enough to fill the target's buffers. Needs the bulk workload.
+    LongDiskHang {
+        target: Target,
+        /// Amount of large writes, in MiB.
+        mib: usize,
+    } in Disk {
+        not_simulated("the simulation has no resource limits")
+    }
+    /// Limits a follower's bandwidth until clients have written more than the Raft log may hold. Needs the ballast workload.
+    SlowFollower {
+        /// Kilobits per second.
+        kbit: u64,
+        /// Amount of large writes, in MiB.
+        mib: usize,
+    } in Link {
+        not_simulated("the simulation has no resource limits")
+    }
+    /// All members are killed and restart one by one, some without their data. The duration is the pause after each start.
+    WipeDisks {
+        /// The members' disks, in start order.
+        order: Vec<DiskState>,
+    } in Disk {
+        not_simulated("only real processes query their peers at their first start")
+    }
+    /// All members restart, and each peer URL leads to another member until healed. Open connections stay misdirected.
+    SwapAddresses in Cut {
+        not_simulated("the simulated network does not reuse connections")
+    }
 }
 
 impl Fault {
@@ -581,6 +621,18 @@ impl Fault {
             }
             _ => String::new(),
         }
+    }
+
+    /// Returns whether the cluster's progress determines how long the fault takes. Paced faults run one at a time, and the load
+    /// continues until the last one has ended.
+    pub fn is_paced(&self) -> bool {
+        matches!(
+            self,
+            Self::LongDiskHang { .. }
+                | Self::SlowFollower { .. }
+                | Self::WipeDisks { .. }
+                | Self::SwapAddresses
+        )
     }
 
     /// Returns whether the target exists in a cluster of `members`.

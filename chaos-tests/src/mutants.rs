@@ -3,7 +3,7 @@
 //! A `batond` built with the `chaos` feature contains the mutants. Each trial aims workloads and faults at one mutant, and one
 //! of its checkers must report a violation within a given number of runs.
 
-use crate::campaign;
+use crate::campaign::{self, operational};
 use crate::plan::{
     self, DiskKind, Fault, Load, Plan, PlannedFault, PointAction, Server, Target, Workload,
 };
@@ -15,11 +15,8 @@ use crate::workload::members::NO_STRICT_RECONFIG;
 pub struct Trial {
     /// The mutant's name in the server.
     pub mutant: &'static str,
-    /// Cluster size.
-    members: u64,
-    /// Workloads that expose the mutant.
-    workloads: &'static [Workload],
-    faults: fn() -> Vec<PlannedFault>,
+    /// Returns the plan that exposes the mutant, for a seed.
+    scenario: fn(u64) -> Plan,
     /// Checkers, one of which must report a violation.
     pub checkers: &'static [&'static str],
     /// Maximum number of runs.
@@ -80,16 +77,14 @@ fn sequential_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec
 /// Defines [`TRIALS`] from one row per mutant.
 macro_rules! trials {
     ($(
-        $mutant:literal: $mode:ident, $members:literal members, $workloads:expr, caught by $checkers:tt in $runs:literal runs
+        $mutant:literal: $mode:ident, $($members:literal members, $workloads:expr,)? $(as in $plan:path,)? caught by $checkers:tt in $runs:literal runs
         $(starting with $first_run:literal)?
         $(under $faults:expr)?;
     )*) => {
         /// One trial for each mutant.
         pub const TRIALS: &[Trial] = &[$(Trial {
             mutant: $mutant,
-            members: $members,
-            workloads: &$workloads,
-            faults: trials!(@faults $($faults)?),
+            scenario: trials!(@scenario $($members, $workloads)? $(as in $plan)? $(, $faults)?),
             checkers: &$checkers,
             runs: $runs,
             first_run: trials!(@first_run $($first_run)?),
@@ -98,8 +93,9 @@ macro_rules! trials {
     };
     (@first_run) => { None };
     (@first_run $run:literal) => { Some($run) };
-    (@faults) => { Vec::new };
-    (@faults $faults:expr) => { || $faults };
+    (@scenario as in $plan:path) => { $plan };
+    (@scenario $members:literal, $workloads:expr) => { trials!(@scenario $members, $workloads, Vec::new()) };
+    (@scenario $members:literal, $workloads:expr, $faults:expr) => { |seed| scenario(seed, $members, &$workloads, $faults) };
 }
 
 // Each fault is paired with its duration in milliseconds.
@@ -216,38 +212,50 @@ trials! {
     "torn-snapshot": Real, 3 members, [Register], caught by ["store", "hashes", "revisions"] in 2 runs
         under sequential(vec![(3000, Fault::Kill { target: FOLLOWER }); 2]);
     "renewal-behind-apply": Real, 3 members, [Neighbour], caught by ["renewals"] in 4 runs;
+    "stalled-member-serves": Real, as in operational::hung_disk, caught by ["liveness"] in 2 runs;
+    "slow-follower-pins-log": Real, as in operational::slow_follower, caught by ["growth"] in 2 runs;
+    "empty-member-votes": Real, as in operational::wiped_disks, caught by ["store"] in 2 runs;
+    "stale-address-kept": Real, as in operational::swapped_addresses, caught by ["liveness"] in 2 runs;
+    "outlier-clock-used": Real, as in operational::clock_skew, caught by ["pace"] in 2 runs;
+}
+
+/// Returns an unnamed plan with a heavy load.
+fn scenario(seed: u64, members: u64, workloads: &[Workload], faults: Vec<PlannedFault>) -> Plan {
+    let end_ms = faults.iter().map(|p| p.at_ms + p.hold_ms + GAP_MS).max();
+    let load = |workload: &Workload| match workload {
+        Members => Load::new(Members, 2, 5),
+        Sessions => Load::new(Sessions, 3, 20),
+        Quota => Load::new(Quota, 2, 20),
+        _ => Load::new(*workload, 6, 5),
+    };
+    let changes_members = workloads.contains(&Members);
+    let hurry = changes_members.then(|| NO_STRICT_RECONFIG.to_owned());
+    let plan = Plan {
+        name: String::new(),
+        seed,
+        members,
+        server: Server {
+            snapshot_count: 100,
+            disk: DiskKind::Ext4,
+            flags: hurry.into_iter().collect(),
+            ..Server::default()
+        },
+        duration_ms: end_ms.unwrap_or_default().max(10_000),
+        workloads: workloads.iter().map(load).collect(),
+        faults,
+        gates: Vec::new(),
+    };
+    campaign::with_gates(plan)
 }
 
 impl Trial {
     /// Returns the plan of run number `run`.
     pub fn plan(&self, seed: u64, run: u64) -> Plan {
-        let faults = (self.faults)();
-        let end_ms = faults.iter().map(|p| p.at_ms + p.hold_ms + GAP_MS).max();
-        let load = |workload: &Workload| match workload {
-            Members => Load::new(Members, 2, 5),
-            Sessions => Load::new(Sessions, 3, 20),
-            Quota => Load::new(Quota, 2, 20),
-            _ => Load::new(*workload, 6, 5),
-        };
-        let changes_members = self.workloads.contains(&Members);
-        let hurry = changes_members.then(|| NO_STRICT_RECONFIG.to_owned());
-        let plan = Plan {
-            name: format!("{} {run}", self.mutant),
-            seed: seed::stream_seed(seed, &format!("{} {run}", self.mutant)),
-            members: self.members,
-            server: Server {
-                snapshot_count: 100,
-                disk: DiskKind::Ext4,
-                flags: hurry.into_iter().collect(),
-                mutant: Some(self.mutant.to_owned()),
-                ..Server::default()
-            },
-            duration_ms: end_ms.unwrap_or_default().max(10_000),
-            workloads: self.workloads.iter().map(load).collect(),
-            faults,
-            gates: Vec::new(),
-        };
-        campaign::with_gates(plan)
+        let name = format!("{} {run}", self.mutant);
+        let mut plan = (self.scenario)(seed::stream_seed(seed, &name));
+        plan.name = name;
+        plan.server.mutant = Some(self.mutant.to_owned());
+        plan
     }
 
     /// Returns the control: the same plan without the mutant.

@@ -17,7 +17,7 @@ pub struct Plan {
     pub members: u64,
     /// Server configuration.
     pub server: Server,
-    /// Duration of workloads and faults in milliseconds, excluding healing and the final reads.
+    /// Duration of workloads and faults in milliseconds, excluding healing and the final reads. Paced faults extend it.
     pub duration_ms: u64,
     /// Workloads, which run concurrently.
     pub workloads: Vec<Load>,
@@ -42,6 +42,12 @@ impl Plan {
     pub fn has_small_quota(&self) -> bool {
         let mut flags = self.server.flags.iter();
         flags.any(|flag| flag.contains("quota-backend-bytes"))
+    }
+
+    /// Returns the storage quota, if a flag sets it.
+    pub fn quota_bytes(&self) -> Option<u64> {
+        let mut flags = self.server.flags.iter().rev();
+        flags.find_map(|flag| flag.strip_prefix("--quota-backend-bytes=")?.parse().ok())
     }
 
     /// Returns the same plan with its duration and fault schedule stretched by `factor`.
@@ -167,6 +173,10 @@ pub enum Workload {
     Sessions,
     /// The workers of a shard group, which leave, crash and ignore handoffs while an operator resizes the group and drains them.
     Shards,
+    /// Transactions that add 1 MiB to the Raft log, but little to the state.
+    Ballast,
+    /// Polls for rate limiter permits and delayed jobs that are not due.
+    Timers,
 }
 
 /// A scheduled fault.

@@ -214,6 +214,7 @@ mod tests {
             descriptors: 30,
             threads: 9,
             disk_kib: 40 * 1024,
+            wal_kib: 0,
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! After the last fault is healed, every member responds within a bound, all members name one leader, and every witness reaches
 //! the last write. Earlier in the run, a member that no fault affects is never unresponsive for that long. The final-read
-//! checker compares the members' contents.
+//! checker compares the members' contents. `write_outage.rs` checks that writes continue while a minority has failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,10 @@ use baton_proto::etcdserverpb as pb;
 
 use super::effects::{is_ok, needs_quorum};
 use super::fault_spans::{self, fault_spans};
-use super::members;
 use super::timing::downtimes;
+use super::{members, write_outage};
 use crate::history::{Answer, History, Member, Nanos, Operation, Outcome, Request, WatchEvent};
+use crate::plan::Plan;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
 use crate::workload::witness::WITNESS;
@@ -21,8 +22,7 @@ use crate::workload::witness::WITNESS;
 pub const CHECKER: &str = "liveness";
 
 /// The guarantee, as shown in reports.
-const PROMISE: &str =
-    "Without faults, the cluster has one leader and every member serves requests.";
+const PROMISE: &str = "Without faults, the cluster has one leader and every member serves requests. Writes continue while a minority has failed.";
 
 /// Time within which a member must respond after the last fault is healed.
 pub(super) const RECOVERY_TIMEOUT: Nanos = 30_000_000_000;
@@ -33,12 +33,13 @@ const ATTEMPTS_MIN: usize = 10;
 /// Shorter faults are ignored when counting those during which clients were served.
 const FAULT_DURATION_MIN: Nanos = 1_000_000_000;
 
-/// Judges the history of a cluster of `members`. Facts: `members that answered again`, `members that name a leader in the end`,
+/// Judges a history. Facts: `members that answered again`, `members that name a leader in the end`,
 /// `witnesses that saw the end`, `faults that left a quorum`, `faults that left a quorum and were served through`.
-pub fn judge(history: &History, members: u64) -> Judgement {
+pub fn judge(history: &History, plan: &Plan) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    through_faults(history, members, &mut judgement);
-    between_faults(history, members, &mut judgement);
+    through_faults(history, plan.members, &mut judgement);
+    between_faults(history, plan.members, &mut judgement);
+    write_outage::check(history, plan, &mut judgement);
     let closing: Vec<&Operation> = history
         .operations
         .iter()
@@ -248,7 +249,7 @@ fn seen_by_witnesses(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::testing::{fault, put_acknowledged};
+    use crate::check::testing::{fault, plan, put_acknowledged};
     use crate::history::{Error, Phase, Record};
 
     const SECOND: Nanos = 1_000_000_000;
@@ -267,13 +268,15 @@ mod tests {
                 fault("isolate", 5 * SECOND, Phase::Installing),
                 fault("isolate", 35 * SECOND, Phase::Healed("shown".into())),
             ];
-            judge(&History::of(calls.chain(cut)), 3).violations.len()
+            judge(&History::of(calls.chain(cut)), &plan())
+                .violations
+                .len()
         };
         assert_eq!([1, 2].map(unanswered), [0, 1]);
     }
 
     #[test]
     fn a_run_that_is_not_closed_is_inconclusive() {
-        assert_eq!(judge(&History::default(), 3).inconclusive.len(), 1);
+        assert_eq!(judge(&History::default(), &plan()).inconclusive.len(), 1);
     }
 }

@@ -24,6 +24,7 @@ pub mod leaders;
 pub mod lease;
 pub mod linearizable;
 pub mod liveness;
+mod log_size;
 pub mod members;
 pub mod old_revisions;
 mod order_search;
@@ -43,6 +44,7 @@ pub mod timing;
 pub mod wait_queue;
 pub mod waiters;
 pub mod watch;
+mod write_outage;
 
 use std::time::Duration;
 
@@ -149,12 +151,14 @@ const OTHERS: &[(&str, Judge)] = &[
     (leaders::CHECKER, |history, _| leaders::judge(history)),
     (hashes::CHECKER, |history, _| hashes::judge(history)),
     (store::CHECKER, store::judge),
-    (liveness::CHECKER, |history, plan| {
-        liveness::judge(history, plan.members)
-    }),
+    (liveness::CHECKER, liveness::judge),
     (faults::CHECKER, faults::judge),
     (processes::CHECKER, |history, _| processes::judge(history)),
-    (growth::CHECKER, |history, _| growth::judge(history)),
+    (growth::CHECKER, |history, plan| {
+        let mut judgement = growth::judge(history);
+        log_size::check(history, plan, &mut judgement);
+        judgement
+    }),
 ];
 
 fn election_timeout(plan: &Plan) -> Duration {

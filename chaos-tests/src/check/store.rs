@@ -1,10 +1,11 @@
 //! State store checker (guarantee 3): members never diverge, even if the server repairs the divergence itself.
+//! A member that lost its data never serves as part of its old cluster.
 //!
 //! Also counts the stores' maintenance events, so that a plan's gates can require them.
 
 use super::fault_spans::fault_spans;
 use crate::fault::Family;
-use crate::history::{History, MemberEvent, Request};
+use crate::history::{EmptyStart, History, MemberEvent, Request};
 use crate::plan::Plan;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::bulk::BULK;
@@ -12,10 +13,10 @@ use crate::workload::bulk::BULK;
 /// The checker's name.
 pub const CHECKER: &str = "store";
 
-/// Judges a history. Facts: `large writes`, `old values read`, and the name of each [`MemberEvent::Did`].
+/// Judges a history. Facts: `large writes`, `old values read`, `wiped members that exited`,
+/// `wiped members in a new cluster`, and the name of each [`MemberEvent::Did`].
 pub fn judge(history: &History, plan: &Plan) -> Judgement {
-    let promise =
-        "Without injected damage, no member diverges and no snapshot or backup is invalid.";
+    let promise = "Without injected damage, no member diverges and no snapshot or backup is invalid. A wiped member never rejoins.";
     let mut judgement = Judgement::new(CHECKER, promise);
     let damage = fault_spans(history)
         .into_iter()
@@ -30,6 +31,21 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
             MemberEvent::Inconsistent(why) if damaged_at.is_none_or(|at| step.at < at) => {
                 let what = format!("m{} has or found inconsistent data: {why}", step.member);
                 judgement.violated(Violation::new(what).at(step.at));
+            }
+            MemberEvent::StartedEmpty(reaction) => {
+                let wrong = |what| {
+                    Violation::new(format!("m{} lost its data, but {what}", step.member))
+                        .at(step.at)
+                };
+                match reaction {
+                    EmptyStart::Exited => judgement.count("wiped members that exited", 1),
+                    EmptyStart::NewCluster => judgement.count("wiped members in a new cluster", 1),
+                    EmptyStart::Waiting => {}
+                    EmptyStart::OldCluster => {
+                        judgement.violated(wrong("serves under the old cluster ID"))
+                    }
+                    EmptyStart::Hung => judgement.violated(wrong("does not exit")),
+                }
             }
             _ => {}
         }

@@ -437,6 +437,8 @@ pub enum RecipeEvent {
     Drained,
     /// The client cancelled the job with this ID.
     Cancelled(String),
+    /// The client polled for a permit or a delayed job. True if it got one.
+    Polled(bool),
 }
 
 /// The mode of a hold.
@@ -594,6 +596,24 @@ pub enum MemberEvent {
     Did(String),
     /// The member reported a divergence, rejected a Raft snapshot or sent an invalid backup.
     Inconsistent(String),
+    /// The member was started with its original flags and an empty data directory.
+    StartedEmpty(EmptyStart),
+}
+
+/// The reaction of a wiped member to the peers that are running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EmptyStart {
+    /// The process exited.
+    Exited,
+    /// The member served a linearizable read under a new cluster ID, while only wiped members were running.
+    NewCluster,
+    /// The member served a linearizable read under the old cluster ID.
+    OldCluster,
+    /// The member did not serve, after it had found members with data but without quorum.
+    Waiting,
+    /// The member neither exited nor formed a new cluster in time.
+    Hung,
 }
 
 /// Resource usage of a process.
@@ -607,6 +627,9 @@ pub struct Usage {
     pub threads: u64,
     /// Disk usage in KiB, or 0 without a private disk.
     pub disk_kib: u64,
+    /// Size of the WAL segments in KiB, or 0 if unknown.
+    #[serde(default)]
+    pub wal_kib: u64,
 }
 
 /// A complete history, grouped by kind of record.

@@ -23,7 +23,7 @@ pub fn strip_padding(record: &mut Record) {
     match record {
         Record::Operation(operation) => {
             if let Request::Txn(txn) = &mut operation.request {
-                for op in &mut txn.success {
+                for op in txn.success.iter_mut().chain(&mut txn.failure) {
                     if let Some(Op::RequestPut(put)) = &mut op.request {
                         strip(&mut put.value);
                     }

@@ -21,7 +21,7 @@ use super::wait::until;
 use super::{backup, fsfreeze, interrupt};
 use crate::check;
 use crate::history::{History, Record, Recorder};
-use crate::plan::{Plan, Workload};
+use crate::plan::{Plan, PlannedFault, Workload};
 use crate::progress::{Progress, Stage};
 use crate::report;
 use crate::run::{Run, RunMode, clear, write_json};
@@ -164,29 +164,37 @@ async fn drive(
     }
     let began = Instant::now();
     let mut faults = JoinSet::new();
-    for (number, planned) in plan.faults.iter().cloned().enumerate() {
-        let nemesis = nemesis.clone();
-        let mut over = is_over.clone();
-        faults.spawn(async move {
-            let begins = began + Duration::from_millis(planned.at_ms);
-            let ends = over.wait_for(|over| *over);
-            let in_time = tokio::time::timeout_at(begins, ends).await.is_err();
-            if in_time {
-                nemesis.play(number, planned).await;
-            }
-        });
+    let numbered = plan.faults.iter().cloned().enumerate();
+    let (paced, timed): (Vec<_>, _) = numbered.partition(|(_, planned)| planned.fault.is_paced());
+    for fault in timed {
+        faults.spawn(play_in_turn(nemesis.clone(), began, vec![fault]));
     }
+    let paced = play_in_turn(nemesis.clone(), began, paced);
+    let (pacing, paced_ended) = oneshot::channel::<()>();
+    faults.spawn(async move {
+        paced.await;
+        drop(pacing);
+    });
     progress.stage(Stage::Load);
-    let time = Duration::from_millis(plan.duration_ms);
-    let interrupted = tokio::time::timeout(time, interrupt::requested())
-        .await
-        .is_ok();
+    let time = tokio::time::sleep(Duration::from_millis(plan.duration_ms));
+    let interrupted = tokio::select! {
+        _ = futures_util::future::join(time, paced_ended) => false,
+        _ = interrupt::requested() => true,
+    };
     progress.stage(Stage::Healing);
     over.send_replace(true);
     while let Some(fault) = faults.join_next().await {
         if let Err(error) = fault {
             errors.push(format!("a fault injector panicked: {error}"));
         }
+    }
+    if nemesis.has_given_up() && !interrupted {
+        changes.shutdown().await;
+        loads.shutdown().await;
+        witnesses.stop().await;
+        let why = "the run ended early, because the cluster did not withstand a fault";
+        harness.inconclusive.push(why.to_owned());
+        return harness;
     }
     if let Err(error) = heal(cluster).await {
         errors.push(format!("cannot heal all faults: {error:#}"));
@@ -221,6 +229,19 @@ async fn drive(
         harness.inconclusive.push(why.to_owned());
     }
     harness
+}
+
+/// Plays numbered faults one after another, none before its scheduled time.
+async fn play_in_turn(nemesis: Arc<Nemesis>, began: Instant, faults: Vec<(usize, PlannedFault)>) {
+    let mut over = nemesis.over.clone();
+    for (number, planned) in faults {
+        let begins = began + Duration::from_millis(planned.at_ms);
+        let ends = over.wait_for(|over| *over);
+        let in_time = tokio::time::timeout_at(begins, ends).await.is_err();
+        if in_time && !nemesis.has_given_up() {
+            nemesis.clone().play(number, planned).await;
+        }
+    }
 }
 
 /// Waits for workloads that were told to stop.

@@ -192,6 +192,11 @@ impl Node {
 
     /// Starts a process; does not wait until it serves. Returns its id.
     pub fn start(&self) -> Result<u32> {
+        self.start_with(&[])
+    }
+
+    /// Like [`Node::start`], with `flags` that override the usual ones.
+    pub fn start_with(&self, flags: &[String]) -> Result<u32> {
         anyhow::ensure!(!self.runs(), "m{} is already running", self.member);
         let log = OpenOptions::new()
             .create(true)
@@ -223,6 +228,7 @@ impl Node {
         if self.joined.load(Ordering::SeqCst) {
             command.arg("--initial-cluster-state=existing");
         }
+        command.args(flags);
         remove_server_variables(command.as_std_mut());
         let mut child = command
             .stdin(Stdio::null())
@@ -315,7 +321,20 @@ impl Node {
             descriptors: u64::try_from(descriptors).ok()?,
             threads: field("Threads:")?,
             disk_kib: self.disk.as_ref().map_or(0, Disk::used_kib),
+            wal_kib: self.wal_bytes() / 1024,
         })
+    }
+
+    /// Returns the size of Baton's WAL segments, without the preallocated spares.
+    fn wal_bytes(&self) -> u64 {
+        let files = fs::read_dir(self.data.join("member/log"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let segments = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
+        segments
+            .filter_map(|file| Some(file.metadata().ok()?.len()))
+            .sum()
     }
 
     /// Marks any exit of the current process as expected.

@@ -253,6 +253,7 @@ fn lane(member: Member, history: &History, end: Nanos) -> MemberLane {
             MemberEvent::StateHash { .. }
             | MemberEvent::Usage(_)
             | MemberEvent::Did(_)
+            | MemberEvent::StartedEmpty(_)
             | MemberEvent::Leaves
             | MemberEvent::Stays
             | MemberEvent::Joins { .. } => {}

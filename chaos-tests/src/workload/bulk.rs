@@ -30,19 +30,22 @@ const COMPACT_EVERY: u32 = 90;
 pub const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs `clients` writers, each on its own keys. The first one also compacts.
-pub async fn run(context: Context, clients: u32) {
+///
+/// A transaction stores `stored_keys` of its values. The rest are in the branch that is not taken, and fill only the Raft log.
+pub async fn run(context: Context, clients: u32, stored_keys: u32) {
     let compact_every = (COMPACT_EVERY / clients.max(1)).max(1) as usize;
     let writer = |number| {
         write(
             context.clone(),
             number,
+            stored_keys,
             (number == 0).then_some(compact_every),
         )
     };
     join_all((0..clients).map(writer)).await;
 }
 
-async fn write(mut context: Context, number: u32, compact_every: Option<usize>) {
+async fn write(mut context: Context, number: u32, stored_keys: u32, compact_every: Option<usize>) {
     let prefix = format!("{BULK}/{number}/");
     let mut rng = context.rng(&prefix);
     let mut client = context.client(BULK, context.any_member(&mut rng));
@@ -50,7 +53,10 @@ async fn write(mut context: Context, number: u32, compact_every: Option<usize>) 
     let mut written = Vec::new();
     let mut reads = JoinSet::new();
     while !context.stopped() {
-        let puts = puts(&context, &prefix, 0..BATCH_KEYS);
+        let puts = pb::TxnRequest {
+            failure: puts(&context, &prefix, stored_keys..BATCH_KEYS).success,
+            ..puts(&context, &prefix, 0..stored_keys)
+        };
         let Outcome::Ok(answer) = client.call_within(puts, TIMEOUT).await else {
             client.move_to(context.any_member(&mut rng));
             context.rest(&mut rng).await;
@@ -62,7 +68,7 @@ async fn write(mut context: Context, number: u32, compact_every: Option<usize>) 
         for member in 1..=context.members {
             let read = pb::RangeRequest {
                 revision: written[rng.random_range(0..written.len())],
-                ..kv_ops::get(&format!("{prefix}{}", rng.random_range(0..BATCH_KEYS)))
+                ..kv_ops::get(&format!("{prefix}{}", rng.random_range(0..stored_keys)))
             };
             // Not awaited: a member that is down or behind must not slow down the writer.
             let mut reader = context.client(BULK, member);

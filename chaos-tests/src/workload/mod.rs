@@ -61,8 +61,12 @@ pub fn start_in_two_groups(
     is_over: tokio::sync::watch::Receiver<bool>,
 ) -> (JoinSet<()>, JoinSet<()>) {
     let loads = plan.workloads.iter().cloned();
-    let (changes, others): (Vec<_>, _) =
-        loads.partition(|l| matches!(l.workload, Workload::Members | Workload::Bulk));
+    let (changes, others): (Vec<_>, _) = loads.partition(|l| {
+        matches!(
+            l.workload,
+            Workload::Members | Workload::Bulk | Workload::Ballast
+        )
+    });
     let until_over = Context {
         stop: is_over,
         ..context.clone()
@@ -92,7 +96,9 @@ async fn make(load: Load, mut context: Context) {
         Workload::Jobs => recipes::run_managed(context, clients).await,
         Workload::Sessions => recipes::sessions::run(context, clients).await,
         Workload::Shards => recipes::shards::run(context, clients).await,
-        Workload::Bulk => bulk::run(context, clients).await,
+        Workload::Bulk => bulk::run(context, clients, bulk::BATCH_KEYS).await,
+        Workload::Ballast => bulk::run(context, clients, 1).await,
+        Workload::Timers => recipes::run_timers(context, clients).await,
         Workload::Neighbour => neighbour::run(context, clients).await,
         Workload::Quota => quota::run(context, clients).await,
     }

@@ -27,6 +27,9 @@ pub struct Mutants {
     /// Random seed of the runs.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Skips the control run, which repeats the plan without the mutant.
+    #[arg(long)]
+    no_control: bool,
     #[command(flatten)]
     common: SeriesOptions,
 }
@@ -40,6 +43,7 @@ impl Mutants {
             series: Series::begin(self.common, "mutants")?,
             chaos: bin.with_file_name("chaos"),
             seed: self.seed,
+            runs_control: !self.no_control,
         };
         let mut trials: Vec<&Trial> = TRIALS
             .iter()
@@ -121,6 +125,7 @@ pub struct MutantRunner {
     /// A build of this program that can simulate the mutants.
     chaos: PathBuf,
     seed: u64,
+    runs_control: bool,
 }
 
 impl MutantRunner {
@@ -130,6 +135,7 @@ impl MutantRunner {
             chaos: bin.with_file_name("chaos"),
             series: Series::begin(SeriesOptions::of(bin, out), "")?,
             seed,
+            runs_control: true,
         })
     }
 
@@ -153,7 +159,10 @@ impl MutantRunner {
                 && !interrupt::is_requested()
             {
                 let after = began.elapsed();
-                let without = self.play(trial.mode, &Trial::without(plan))?;
+                let without = match self.runs_control {
+                    true => self.play(trial.mode, &Trial::without(plan))?,
+                    false => Outcome::Valid,
+                };
                 return Ok(match without {
                     Outcome::Valid | Outcome::Inconclusive => MutantResult::Caught {
                         run,

@@ -2,19 +2,19 @@
 //!
 //! * Each scheduled time starts at most one run.
 //! * No interval has more permits than the rate allows, plus one burst.
+//! * The `timers` workload gets one permit and no job.
 
 use std::collections::BTreeMap;
 
 use super::{by_name, violation};
 use crate::history::{History, Nanos, RecipeEvent, RecipeOp};
 use crate::verdict::Judgement;
-use crate::workload::recipes::{BURST, RATE};
+use crate::workload::recipes::{BURST, RATE, timers};
 
 /// The checker's name.
 pub const CHECKER: &str = "pace";
 
-const PROMISE: &str =
-    "Each tick of a schedule starts at most one run, and a rate limiter never exceeds its rate.";
+const PROMISE: &str = "Each tick of a schedule starts at most one run, a rate limiter never exceeds its rate, and no delayed job runs early.";
 
 /// Nanoseconds between two permits.
 const INTERVAL: Nanos = 1_000_000_000 / RATE as Nanos;
@@ -27,6 +27,7 @@ pub fn judge(history: &History) -> Judgement {
     for recipe_ops in by_name(history).values() {
         starts(&mut judgement, recipe_ops);
         rate(&mut judgement, recipe_ops);
+        polls(&mut judgement, recipe_ops);
     }
     judgement
 }
@@ -42,6 +43,26 @@ fn starts(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
             let what =
                 format!("started the run for the tick at {time} s, and so did client {other}");
             judgement.violated(violation(recipe_op, what));
+        }
+    }
+}
+
+/// Checks that no poll succeeds before the delay has passed, except for the rate limiter's first permit.
+fn polls(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
+    let mut granted = 0;
+    for recipe_op in recipe_ops {
+        let RecipeEvent::Polled(is_granted) = recipe_op.what else {
+            continue;
+        };
+        judgement.count("polls", 1);
+        granted += usize::from(is_granted);
+        let (item, allowed) = match recipe_op.name.as_str() {
+            timers::LIMITER => ("permit", 1),
+            _ => ("job", 0),
+        };
+        if granted > allowed && recipe_op.told / 1_000_000 < timers::DELAY_MS {
+            let what = format!("got a {item} that was not due");
+            return judgement.violated(violation(recipe_op, what));
         }
     }
 }

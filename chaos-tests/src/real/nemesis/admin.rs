@@ -15,7 +15,7 @@ use crate::real::backup;
 use crate::real::wait::until;
 
 /// The name of this client in histories.
-const NEMESIS: &str = "nemesis";
+pub(super) const NEMESIS: &str = "nemesis";
 
 /// Default timeout for a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -178,7 +178,7 @@ async fn request_to_lead(
     })
 }
 
-fn client(injection: &Injection, member: Member) -> Client {
+pub(super) fn client(injection: &Injection, member: Member) -> Client {
     let Nemesis { dial, recorder, .. } = &*injection.nemesis;
     Client::new(dial, recorder, NEMESIS, member, CALL_TIMEOUT)
 }

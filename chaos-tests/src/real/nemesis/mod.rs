@@ -1,6 +1,7 @@
 //! The nemesis for real processes, one file per fault family. It injects a fault, proves that it took effect, holds it, heals
 //! it and proves that it is gone.
 
+mod addresses;
 mod admin;
 mod clock;
 mod corruption;
@@ -10,11 +11,13 @@ mod limits;
 mod link;
 mod partition;
 mod process;
+mod progress;
 mod syscalls;
+mod wipe;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -60,6 +63,7 @@ pub struct Nemesis {
     slow: Mutex<BTreeSet<Member>>,
     /// Held while flushers are stalled: a thread can have only one tracer.
     flushers: Arc<tokio::sync::Mutex<()>>,
+    given_up: AtomicBool,
 }
 
 impl Nemesis {
@@ -82,7 +86,17 @@ impl Nemesis {
             on_the_network: AtomicUsize::new(0),
             slow: Mutex::default(),
             flushers: Arc::default(),
+            given_up: AtomicBool::new(false),
         }
+    }
+
+    /// Returns whether a paced fault found the cluster broken, so that the rest of the run would only wait for timeouts.
+    pub fn has_given_up(&self) -> bool {
+        self.given_up.load(Ordering::SeqCst)
+    }
+
+    fn give_up(&self) {
+        self.given_up.store(true, Ordering::SeqCst);
     }
 
     /// Injects, holds and heals fault `number` of the plan. The outcome is recorded in the history.
@@ -93,6 +107,7 @@ impl Nemesis {
             members: Vec::new(),
             until: Instant::now() + Duration::from_millis(planned.hold_ms),
             hold: Duration::from_millis(planned.hold_ms),
+            hold_mib: 0,
             rng: seed::stream(self.seed, &format!("fault/{number}")),
             over: self.over.clone(),
             nemesis: self,
@@ -159,6 +174,8 @@ struct Injection {
     kind: String,
     members: Vec<Member>,
     hold: Duration,
+    /// Amount of large writes for which the fault stays in force, in MiB.
+    hold_mib: usize,
     until: Instant,
     rng: SmallRng,
     over: watch::Receiver<bool>,
@@ -212,6 +229,16 @@ impl Injection {
                 syscalls::kill_amid_slow_syncs(self, target, ms).await
             }
             Fault::DiskHang { target } => disk::hang(self, target).await,
+            Fault::LongDiskHang { target, mib } => {
+                self.hold_mib = mib;
+                disk::hang(self, target).await
+            }
+            Fault::SlowFollower { kbit, mib } => {
+                self.hold_mib = mib;
+                link::slow(self, Target::Follower, kbit).await
+            }
+            Fault::WipeDisks { order } => wipe::disks(self, &order).await,
+            Fault::SwapAddresses => addresses::swap(self).await,
             Fault::SyncError { target, when } => syscalls::fail(self, target, SYNCS, when).await,
             Fault::WriteError { target, when } => syscalls::fail(self, target, WRITES, when).await,
             Fault::ReadError { target } => syscalls::fail_reads(self, target).await,
@@ -302,6 +329,7 @@ impl Injection {
 
     /// Waits until the fault must be healed.
     async fn hold(&mut self) {
+        self.await_large_writes(self.hold_mib).await;
         while self.holds() {
             self.wait(self.hold).await;
         }

@@ -18,6 +18,7 @@ mod rpc;
 pub mod sessions;
 pub mod shards;
 mod sharing;
+pub mod timers;
 
 pub use counting::ARRIVALS;
 pub use guarding::{GUARD, GUARDED};
@@ -88,6 +89,17 @@ pub async fn run_managed(context: Context, clients: u32) {
     operator.delete_schedule().await;
 }
 
+/// Polls for permits and jobs that are not due, until the load ends.
+pub async fn run_timers(context: Context, clients: u32) {
+    let actor = |number| Actor {
+        by_call: true,
+        role: Role::Timers,
+        ..Actor::new(&context, 5000 + number)
+    };
+    let actors: JoinSet<()> = (0..clients).map(|number| actor(number).run()).collect();
+    actors.join_all().await;
+}
+
 struct Actor {
     context: Context,
     rng: SmallRng,
@@ -113,6 +125,8 @@ enum Role {
     Managed,
     /// Locks, semaphores and elections, in competition with [`sessions`].
     Rival,
+    /// The steps of [`run_timers`].
+    Timers,
 }
 
 /// A process and its session.
@@ -153,6 +167,7 @@ impl Actor {
                     Role::All => self.step(&life).await,
                     Role::Managed => self.managed_step(&life).await,
                     Role::Rival => self.rival_step(&life).await,
+                    Role::Timers => self.timers_step(&life).await,
                 }
                 self.context.rest(&mut self.rng).await;
             }

@@ -1,0 +1,165 @@
+//! Wiped disks: all members stop, and start one by one with their original flags, some with an empty data directory.
+//!
+//! The wiped members listen for clients on another port, because a majority of them may form a new cluster, whose responses do
+//! not belong in the history. Healing returns their files, which is safe only because they took no part in the old cluster.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_proto::etcdserverpb::kv_client::KvClient;
+use rand::seq::SliceRandom;
+use tokio::net::TcpStream;
+
+use super::process::{kill_all, start};
+use super::{FaultResult, Injection, idle, skip};
+use crate::client::{Dial, Stream, Users};
+use crate::fault::DiskState;
+use crate::history::{EmptyStart, MemberEvent};
+use crate::plan::Target;
+use crate::real::address::Party;
+use crate::real::net::PEER_PORTS;
+use crate::real::node::Node;
+use crate::real::wait::until;
+use crate::workload::kv_ops;
+
+/// Client port of a wiped member.
+const HIDDEN_PORT: u16 = 2479;
+
+/// Timeout for a read from a wiped member.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a wiped member that may wait indefinitely is observed.
+const WAIT_OBSERVED: Duration = Duration::from_secs(2);
+
+pub(super) async fn disks(injection: &mut Injection, order: &[DiskState]) -> FaultResult {
+    let mut nodes = injection.take(Target::All).await?;
+    if nodes.len() != order.len() || !matches!(injection.cluster().users, Users::Nobody) {
+        return skip("wiping disks needs one disk state per member, and no authentication");
+    }
+    nodes.shuffle(&mut injection.rng);
+    let with = |wanted| -> Vec<Arc<Node>> {
+        let matching = nodes.iter().zip(order).filter(|(_, disk)| **disk == wanted);
+        matching.map(|(node, _)| node.clone()).collect()
+    };
+    let header = || async { nodes[0].status().await.ok()?.header };
+    let Some(header) = injection.await_event(header).await else {
+        return idle("the cluster ID is unknown");
+    };
+    // Every member must have served, and the stale members must miss acknowledged writes.
+    injection.await_service().await;
+    injection.installing();
+    kill_all(&with(DiskState::Stale)).await;
+    injection.await_service().await;
+    kill_all(&nodes).await;
+    let wiped = with(DiskState::Wiped);
+    let excuses: Vec<_> = wiped.iter().map(Node::excuse).collect();
+    for node in &wiped {
+        fs::rename(node.data(), saved(node))?;
+    }
+    let members: Vec<_> = nodes.iter().map(|node| node.member).collect();
+    injection.proved(format!(
+        "members {members:?} start with the disks {order:?}"
+    ));
+    start_in_order(injection, &nodes, order, header.cluster_id).await?;
+    injection.healing();
+    kill_all(&wiped).await;
+    drop(excuses);
+    if injection.nemesis.has_given_up() {
+        injection.healed("the wiped members were stopped");
+        return Ok(());
+    }
+    for node in &wiped {
+        if node.data().exists() {
+            fs::remove_dir_all(node.data())?;
+        }
+        fs::rename(saved(node), node.data())?;
+    }
+    start(&nodes)?;
+    injection.healed("the wiped members' files were restored");
+    injection.await_service().await;
+    Ok(())
+}
+
+/// Starts the members one by one, and records how the wiped ones react to each start.
+async fn start_in_order(
+    injection: &Injection,
+    nodes: &[Arc<Node>],
+    order: &[DiskState],
+    cluster_id: u64,
+) -> FaultResult {
+    let quorum = nodes.len() / 2 + 1;
+    // The wiped members that have not exited, and whether each started after a survivor.
+    let mut wiped = Vec::new();
+    let mut survivors = 0;
+    for (node, disk) in nodes.iter().zip(order) {
+        let address = Party::Member(node.member).address();
+        if *disk == DiskState::Wiped {
+            let flag = format!("--listen-client-urls=http://{address}:{HIDDEN_PORT}");
+            node.start_with(&[flag])?;
+            wiped.push((node, survivors > 0));
+        } else {
+            node.start()?;
+            survivors += 1;
+        }
+        if *disk != DiskState::Wiped || survivors == 0 {
+            let has_started = || async {
+                let listens = TcpStream::connect((address, PEER_PORTS[0])).await.is_ok();
+                (listens || !node.runs()).then_some(())
+            };
+            injection.await_event(has_started).await;
+        }
+        tokio::time::sleep(injection.hold).await;
+        if survivors == 0 && wiped.len() < quorum {
+            continue;
+        }
+        for (node, is_late) in std::mem::take(&mut wiped) {
+            let look = || reaction(node, cluster_id, survivors > 0);
+            // A member that finds survivors may wait for their quorum, which tells it whether it was added again.
+            let seen = if is_late && survivors < quorum {
+                until(WAIT_OBSERVED, look)
+                    .await
+                    .or(Some(EmptyStart::Waiting))
+            } else {
+                injection.await_event(look).await
+            };
+            if *injection.over.borrow() {
+                return Ok(());
+            }
+            let seen = seen.unwrap_or(EmptyStart::Hung);
+            node.record(MemberEvent::StartedEmpty(seen));
+            match seen {
+                EmptyStart::Exited => {}
+                EmptyStart::NewCluster | EmptyStart::Waiting => wiped.push((node, is_late)),
+                EmptyStart::OldCluster | EmptyStart::Hung => {
+                    injection.nemesis.give_up();
+                    return Ok(());
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the reaction of a wiped member, if it has shown one. A new cluster must still exit once a survivor runs.
+async fn reaction(node: &Node, cluster_id: u64, has_survivor: bool) -> Option<EmptyStart> {
+    if !node.runs() {
+        return Some(EmptyStart::Exited);
+    }
+    let dial = Dial::new(|member, _| async move {
+        let stream = TcpStream::connect((Party::Member(member).address(), HIDDEN_PORT)).await?;
+        Ok(Box::new(stream) as Stream)
+    });
+    let mut client = KvClient::new(dial.channel(node.member, ""));
+    let read = tokio::time::timeout(READ_TIMEOUT, client.range(kv_ops::get("wiped"))).await;
+    match read.ok()?.ok()?.into_inner().header?.cluster_id == cluster_id {
+        true => Some(EmptyStart::OldCluster),
+        false => (!has_survivor).then_some(EmptyStart::NewCluster),
+    }
+}
+
+/// Returns the path at which a wiped member's files are kept.
+fn saved(node: &Node) -> PathBuf {
+    node.data().with_extension("saved")
+}
