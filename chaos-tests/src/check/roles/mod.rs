@@ -9,7 +9,7 @@ mod needs;
 mod rules;
 mod tokens;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::mvccpb::event::EventType;
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use self::needs::{Access, Need, Span};
 use self::rules::{Certainty, Moment, Rules, State};
 use super::effects::{self, Kind};
+use super::known_revisions::KnownRevisions;
 use super::timing::Timing;
 use super::watch::subscription::{self, Subscription};
 use crate::history::{CallerId, History, Nanos, Operation, Outcome, WatchEvent};
@@ -40,16 +41,23 @@ pub fn judge(history: &History) -> Judgement {
         CHECKER,
         "Users can read and write exactly what their roles permit, and a watch ends when its user loses the permission.",
     );
-    let Some(rules) = Rules::of(history) else {
+    let changes = Vec::from_iter(history.operations.iter().filter(|op| rules::is_change(op)));
+    if changes.is_empty() {
+        return judgement;
+    }
+    let known = KnownRevisions::of(history);
+    let users = BTreeSet::from_iter(history.users.values());
+    let of_user = |user| Some((user, Rules::of(String::as_str(user), &changes, &known)?));
+    let Some(rules): Option<BTreeMap<_, _>> = users.into_iter().map(of_user).collect() else {
         return judgement;
     };
-    judgement.count("changes of rules", rules.changes());
+    judgement.count("changes of rules", changes.len());
     let written = written(history);
     for operation in &history.operations {
         let Some(user) = history.users.get(&CallerId::Client(operation.client)) else {
             continue;
         };
-        if let Some(what) = wrong(operation, user, &rules, &written, &mut judgement) {
+        if let Some(what) = wrong(operation, user, &rules[user], &written, &mut judgement) {
             judgement.violated(
                 Violation::new(format!(
                     "{} {} of {user} at member {} {what}",
@@ -69,7 +77,7 @@ pub fn judge(history: &History) -> Judgement {
             continue;
         };
         if let Some(violation) =
-            forbidden_watch(subscription, user, &rules, &timing, &mut judgement)
+            forbidden_watch(subscription, user, &rules[user], &timing, &mut judgement)
         {
             judgement.violated(violation.seen_by(subscription.watcher));
         }

@@ -1,12 +1,12 @@
 //! Reconstructs each user's permissions over time from the administrator's operations.
 //!
-//! One administrator makes changes sequentially. A change takes effect between its invocation and its response, and between the
-//! last revision observed before the invocation and the response's revision.
+//! The changes that concern one user are sequential, but may overlap those for other users. A change takes effect between its
+//! invocation and its response, and between the last revision observed before the invocation and the response's revision.
 //!
 //! An indeterminate change may take effect at any later time, so its role is uncertain until the role is known to be deleted.
 //! Role names are never reused, so a delayed change then finds no role.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use baton_proto::authpb::Permission;
@@ -14,13 +14,13 @@ use baton_proto::authpb::permission::Type;
 
 use super::needs::{Access, Need, Span};
 use crate::check::known_revisions::KnownRevisions;
-use crate::history::{History, Nanos, Operation, Outcome, Request};
+use crate::history::{Nanos, Operation, Outcome, Request};
 use crate::workload::auth::ROOT;
 
 /// The error for a role that does not exist.
 const NO_ROLE: &str = "role name not found";
 
-/// The successive access rules of a run.
+/// The successive access rules of one user.
 #[derive(Debug)]
 pub struct Rules {
     /// The first period starts with the run.
@@ -61,10 +61,22 @@ pub struct Moment {
 }
 
 impl Rules {
-    /// Reconstructs the rules from a history. Returns `None` if authentication was never enabled.
-    pub fn of(history: &History) -> Option<Self> {
-        let changes = history.operations.iter().filter(|op| is_change(op));
-        let known = KnownRevisions::of(history);
+    /// Reconstructs a user's rules from all `changes`. Returns `None` if authentication was never enabled.
+    pub fn of(user: &str, changes: &[&Operation], known: &KnownRevisions) -> Option<Self> {
+        let roles = changes.iter().filter_map(|change| match &change.request {
+            Request::UserGrantRole(grant) if grant.user == user => Some(&grant.role),
+            _ => None,
+        });
+        let roles: BTreeSet<_> = roles.collect();
+        let changes = changes.iter().filter(|change| match &change.request {
+            Request::UserDelete(delete) => delete.name == user,
+            Request::UserGrantRole(grant) => grant.user == user,
+            Request::UserRevokeRole(revoke) => revoke.name == user,
+            Request::RoleDelete(delete) => roles.contains(&delete.role),
+            Request::RoleGrantPermission(grant) => roles.contains(&grant.name),
+            Request::RoleRevokePermission(revoke) => roles.contains(&revoke.role),
+            _ => true,
+        });
         let mut state = State::default();
         let mut periods = vec![Period {
             began: Bounds {
@@ -100,11 +112,6 @@ impl Rules {
             period.began.to = earliest;
         }
         (state.enabled != Enabled::No).then_some(Self { periods })
-    }
-
-    /// Returns the number of changes.
-    pub fn changes(&self) -> usize {
-        self.periods.len() - 1
     }
 
     /// Returns all rules that may have been in effect at `moment`.
@@ -150,7 +157,7 @@ impl Rules {
 }
 
 /// Returns whether an operation changed users or roles, or may have.
-fn is_change(operation: &Operation) -> bool {
+pub fn is_change(operation: &Operation) -> bool {
     let is_about_users = matches!(
         operation.request,
         Request::AuthEnable(_)
@@ -329,7 +336,7 @@ mod tests {
 
     use super::*;
     use crate::check::testing::header;
-    use crate::history::{Answer, Error, Record};
+    use crate::history::{Answer, Error, History, Record};
     use crate::workload::auth::{grant_permission, grant_role, keys};
 
     /// Builds rules from administrator requests that are ten time units apart and take five each. Each has its own revision,
@@ -346,7 +353,9 @@ mod tests {
             };
             Record::Operation(operation)
         });
-        Rules::of(&History::of(operations)).expect("users")
+        let history = History::of(operations);
+        let changes = Vec::from_iter(&history.operations);
+        Rules::of("ada", &changes, &KnownRevisions::of(&history)).expect("users")
     }
 
     /// Returns whether ada definitely, and whether she possibly, may read `k/1` at `at`.
@@ -429,6 +438,28 @@ mod tests {
         let known = [39, 41, 47, 57, 62, 66].map(|at| may(&rules, at));
         let (no, perhaps, yes) = ((false, false), (false, true), (true, true));
         assert_eq!(known, [yes, perhaps, perhaps, perhaps, perhaps, no]);
+    }
+
+    #[test]
+    fn a_change_for_another_user_does_not_bound_an_earlier_call() {
+        let header = |revision| Some(header(1, revision));
+        let mut requests = given();
+        requests.extend([
+            (
+                pb::AuthRoleDeleteRequest { role: "r".into() }.into(),
+                Some(Answer::RoleDelete(pb::AuthRoleDeleteResponse {
+                    header: header(9),
+                })),
+            ),
+            (
+                grant_role("guest", "other"),
+                Some(Answer::UserGrantRole(pb::AuthUserGrantRoleResponse {
+                    header: header(4),
+                })),
+            ),
+        ]);
+        let deletion = rules(requests).periods[4].began;
+        assert_eq!(deletion.to, 9);
     }
 
     #[test]
