@@ -348,13 +348,13 @@ fn resolve(settings: Settings) -> Result<Config, String> {
     let data_dir = match settings.text("data-dir") {
         _ if dev.is_some() => dev::data_dir(),
         "" => {
-            let default = format!("{name}.etcd");
+            let default = existing_spelling(&name, ".etcd");
             warnings.push(format!(
                 "no data-dir provided, using default data-dir {default}"
             ));
             PathBuf::from(default)
         }
-        dir => PathBuf::from(dir),
+        dir => PathBuf::from(existing_spelling(dir, "")),
     };
     let wal_dir = Some(settings.text("wal-dir")).filter(|dir| !dir.is_empty());
     let tls = tls::Common::resolve(&settings, &mut warnings)?;
@@ -482,6 +482,15 @@ fn quota(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<u64>,
 
 fn non_zero(duration: Duration) -> Option<Duration> {
     (!duration.is_zero()).then_some(duration)
+}
+
+/// Returns the name of a data directory. Release 0.1.1 read `010` in a config file as `10.0`, and its data must still be found.
+fn existing_spelling(stem: &str, suffix: &str) -> String {
+    let exists = |dir: &String| PathBuf::from(dir).join("member").exists();
+    let dir = format!("{stem}{suffix}");
+    let number = stem.parse::<f64>().ok().filter(|_| !exists(&dir));
+    let reformatted = number.map(|number| format!("{number:?}{suffix}"));
+    reformatted.filter(exists).unwrap_or(dir)
 }
 
 fn max_txn_ops(settings: &Settings, warnings: &mut Vec<String>) -> Result<usize, String> {
