@@ -4,18 +4,25 @@
 //! The applied entries are divided into spans. At the end of each span the member takes a snapshot and purges the span before it,
 //! so the log holds between one and two spans. A span is at least as large as the state: a member that lags by more is cheaper to
 //! serve with a snapshot.
+//!
+//! openraft postpones a purge while a replication stream needs the entries, so the stream to such a member is ended.
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftStateMachine;
 use tokio::sync::watch;
 
 use super::types::TypeConfig;
+use crate::base::chaos::{Mutant, planted};
 
-/// Minimum size of a span.
+/// Minimum size of a span, unless the quota is small.
 const SPAN_BYTES_MIN: u64 = 64 << 20;
+/// Minimum size of a span under any quota. A healthy follower may lag by a few large entries.
+const SPAN_BYTES_FLOOR: u64 = 4 << 20;
 
 /// Divides the applied entries into spans.
 pub(super) struct Spans {
+    /// Minimum size of a span.
+    pub(super) bytes_min: u64,
     /// Bytes of commands in the current span.
     bytes: u64,
     /// Index of the last entry of the last complete span.
@@ -24,25 +31,35 @@ pub(super) struct Spans {
 
 impl Spans {
     /// Returns the first span, and a receiver for the index at which each span ends.
-    pub(super) fn new() -> (Self, watch::Receiver<u64>) {
+    pub(super) fn new(quota_bytes: Option<u64>) -> (Self, watch::Receiver<u64>) {
         let (end, ends) = watch::channel(0);
-        (Self { bytes: 0, end }, ends)
+        let bytes_min =
+            (quota_bytes.unwrap_or(u64::MAX) / 2).clamp(SPAN_BYTES_FLOOR, SPAN_BYTES_MIN);
+        (
+            Self {
+                bytes_min,
+                bytes: 0,
+                end,
+            },
+            ends,
+        )
     }
 
     /// Records that `bytes` of commands were applied, up to the entry `index`.
     pub(super) fn record(&mut self, bytes: u64, index: u64, state_bytes: impl FnOnce() -> u64) {
         self.bytes += bytes;
-        if self.bytes >= SPAN_BYTES_MIN && self.bytes >= state_bytes() {
+        if self.bytes >= self.bytes_min && self.bytes >= state_bytes() {
             self.bytes = 0;
             self.end.send_replace(index);
         }
     }
 }
 
-/// Takes a snapshot and purges the log at the end of each span, until Raft shuts down.
+/// Takes a snapshot and purges the log at the end of each span, until Raft shuts down. Sends each purge index to `purges`.
 pub(super) async fn run<S: RaftStateMachine<TypeConfig>>(
     raft: &openraft::Raft<TypeConfig, S>,
     mut ends: watch::Receiver<u64>,
+    purges: &watch::Sender<u64>,
 ) {
     let mut previous = None;
     while ends.changed().await.is_ok() {
@@ -50,7 +67,11 @@ pub(super) async fn run<S: RaftStateMachine<TypeConfig>>(
         // The snapshot is older than the previous span if it was postponed.
         let snapshot = raft.data_metrics().borrow_watched().snapshot;
         if let (Some(previous), Some(snapshot)) = (previous.replace(end), snapshot) {
-            let _ = raft.trigger().purge_log(snapshot.index.min(previous)).await;
+            let index = snapshot.index.min(previous);
+            let _ = raft.trigger().purge_log(index).await;
+            if !planted(Mutant::SlowFollowerPinsLog) {
+                purges.send_replace(index);
+            }
         }
         let _ = raft.trigger().snapshot().await;
     }
@@ -62,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_span_is_at_least_as_large_as_the_minimum_and_the_state() {
-        let (mut spans, ends) = Spans::new();
+        let (mut spans, ends) = Spans::new(None);
         let mut end_after = |index, state_bytes| {
             spans.record(SPAN_BYTES_MIN / 2, index, || state_bytes);
             *ends.borrow()

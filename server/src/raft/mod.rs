@@ -38,7 +38,7 @@ use openraft::metrics::RaftDataMetrics;
 use openraft::raft::TransferLeaderRequest;
 use openraft::{Config, Instant, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::apply::apply_loop::ApplyLoop;
 use crate::peer::{CallError, PeerStream, Peers};
@@ -70,6 +70,8 @@ pub struct RaftOptions {
     pub snapshot_count: u64,
     /// Number of entries retained before a snapshot, so that slightly lagging members can catch up from the log.
     pub catchup_entries: u64,
+    /// The storage quota. A small one also makes the log smaller.
+    pub quota_bytes: Option<u64>,
     /// Seed for all randomness.
     pub seed: u64,
 }
@@ -139,7 +141,8 @@ pub struct Raft {
     apply_loop: Arc<ApplyLoop>,
     log: WeakLog,
     /// See [`log_limit`].
-    span_ends: tokio::sync::watch::Receiver<u64>,
+    span_ends: watch::Receiver<u64>,
+    purges: watch::Sender<u64>,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
 
@@ -194,7 +197,8 @@ impl Raft {
         let heartbeat_interval = options.heartbeat_interval;
         let timers = Timers::new(heartbeat_interval, options.election_timeout);
         let sending = Arc::default();
-        let (spans, span_ends) = log_limit::Spans::new();
+        let (spans, span_ends) = log_limit::Spans::new(options.quota_bytes);
+        let (purges, purge_index) = watch::channel(0);
         let state_machine = StateMachine {
             apply_loop: Arc::clone(&apply_loop),
             sending: Arc::clone(&sending),
@@ -207,6 +211,7 @@ impl Raft {
             peers,
             lag_growth_max: 10 * options.snapshot_count,
             sending,
+            purge_index,
             log: log.downgrade(),
         };
         let seed = options.seed;
@@ -228,6 +233,7 @@ impl Raft {
             apply_loop,
             log: weak_log,
             span_ends,
+            purges,
             fatal,
         })
     }
@@ -237,7 +243,7 @@ impl Raft {
         tokio::select! {
             biased;
             () = self.clone().run_timers(peers) => {}
-            () = log_limit::run(&self.inner, self.span_ends.clone()) => {}
+            () = log_limit::run(&self.inner, self.span_ends.clone(), &self.purges) => {}
         }
     }
 

@@ -21,7 +21,7 @@ use openraft::raft::{
     SnapshotResponse, StreamAppendError, TransferLeaderRequest, TransferLeaderResponse,
 };
 use parking_lot::Mutex;
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
 use super::has_entry;
@@ -57,17 +57,22 @@ pub struct Network {
     pub lag_growth_max: u64,
     /// Read-locked while a snapshot is being sent to a member.
     pub sending: Arc<RwLock<()>>,
+    /// Index up to which the [size limit](super::log_limit) purges the log.
+    pub purge_index: watch::Receiver<u64>,
     pub log: WeakLog,
 }
 
 impl Network {
     fn connect(&self, target: u64, node: &PeerNode, appends: Appends) -> Connection {
         self.peers.set_urls(target, node.peer_urls.clone());
+        let mut purge_index = self.purge_index.clone();
+        purge_index.mark_unchanged();
         Connection {
             member_id: self.member_id,
             target,
             peers: self.peers.clone(),
             sending: self.sending.clone(),
+            purge_index,
             log: self.log.clone(),
             appends,
         }
@@ -123,6 +128,7 @@ pub struct Connection {
     target: u64,
     peers: Peers,
     sending: Arc<RwLock<()>>,
+    purge_index: watch::Receiver<u64>,
     log: WeakLog,
     appends: Appends,
 }
@@ -314,6 +320,16 @@ impl<S> Session<'_, S> {
     }
 }
 
+/// Resolves at the next purge that includes an entry after `index`.
+async fn purged_beyond(purges: &mut watch::Receiver<u64>, index: u64) {
+    while purges.changed().await.is_ok() {
+        if *purges.borrow() > index {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
 async fn next_of<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
     match input {
         Some(input) => input.next().await,
@@ -394,9 +410,15 @@ impl NetStreamAppend<TypeConfig> for Connection {
             };
             // Boxed, because it moves with every request.
             let session = Box::new(session);
-            let responses = futures_util::stream::unfold(session, |mut session| async {
-                let item = session.next().await?;
-                Some((item, session))
+            let state = (session, &mut self.purge_index);
+            let responses = futures_util::stream::unfold(state, |(mut session, purges)| async {
+                let acknowledged = session.acknowledged.map_or(0, |id| id.index);
+                let item = tokio::select! {
+                    biased;
+                    () = purged_beyond(purges, acknowledged) => Err(broken("the peer lags by more than the Raft log retains")),
+                    item = session.next() => item?,
+                };
+                Some((item, (session, purges)))
             });
             Ok(responses.boxed())
         }

@@ -24,8 +24,9 @@ use crate::storage::{self, LiveRows, read_position};
 /// Maximum number of entries applied per acquisition of the state's lock.
 const BATCH_ENTRIES_MAX: usize = 256;
 
-/// Number of bytes by which the log may always grow while a snapshot is being sent, however small the state is.
-const GROWTH_MIN: u64 = 256 << 20;
+/// Number of spans for which a snapshot may always be postponed, however small the state is. The log is purged one span after
+/// the snapshot is taken, so it grows by one more.
+const POSTPONED_SPANS: u64 = 2;
 
 /// Adapts the [`ApplyLoop`] to openraft.
 pub struct StateMachine {
@@ -143,7 +144,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         if !force && self.sending.try_write().is_err() {
             let grown = *self.postponed_since.get_or_insert(0);
-            if grown < self.apply_loop.state.read().size_bytes().max(GROWTH_MIN) {
+            let growth_min = POSTPONED_SPANS * self.spans.bytes_min;
+            if grown < self.apply_loop.state.read().size_bytes().max(growth_min) {
                 return None;
             }
         }

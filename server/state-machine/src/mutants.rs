@@ -171,6 +171,16 @@ mutants! {
     /// A lease renewal waits for the apply loop. A holder that renews in time loses its lease during another client's
     /// heavy request.
     RenewalBehindApply = "renewal-behind-apply",
+    /// A member with a hung disk stays in service. As the leader, it stops all writes once its buffers are full.
+    StalledMemberServes = "stalled-member-serves",
+    /// The leader keeps every entry that a slow follower has yet to receive. Its Raft log grows without bound.
+    SlowFollowerPinsLog = "slow-follower-pins-log",
+    /// A member that lost its data votes under its old ID. It elects a stale peer, and acknowledged writes are lost.
+    EmptyMemberVotes = "empty-member-votes",
+    /// A connection that reached the wrong member is reused. Members that swap addresses never regain quorum.
+    StaleAddressKept = "stale-address-kept",
+    /// A member uses its own wall clock although the majority disagrees. Delayed jobs run early, and rate limits are exceeded.
+    OutlierClockUsed = "outlier-clock-used",
 }
 
 #[cfg(feature = "planted")]

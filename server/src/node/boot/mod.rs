@@ -386,6 +386,7 @@ pub fn options(
             election_timeout: config.election_timeout,
             snapshot_count: config.snapshot_count,
             catchup_entries: config.snapshot_catchup_entries,
+            quota_bytes: config.quota_backend_bytes,
             seed,
         },
         metric_names: config.metric_names.clone(),
