@@ -15,6 +15,23 @@ tests:
           - { labels: '{alertname="BatonMemberDown"}', value: 1 }
           - { labels: '{alertname="BatonNoLeader"}', value: 1 }
 
+  - name: each problem in the health report of member a raises one alert
+    interval: 1m
+    input_series:
+      - { series: 'baton_member_healthy{job="baton", instance="a"}', values: 0x5 }
+      - { series: 'baton_member_healthy{job="baton", instance="b"}', values: 1x5 }
+      - { series: 'baton_clock_offset_seconds{job="baton", instance="a"}', values: -120x5 }
+      - { series: 'baton_clock_offset_seconds{job="baton", instance="b"}', values: 0.2x5 }
+      - { series: 'baton_diverged_states_saved{job="baton", instance="a"}', values: 1x5 }
+      - { series: 'baton_diverged_states_saved{job="baton", instance="b"}', values: 0x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="BatonMemberUnhealthy"}', value: 1 }
+          - { labels: '{alertname="BatonClockSkew"}', value: 1 }
+          - { labels: '{alertname="BatonDivergedStateSaved"}', value: 1 }
+
   - name: only a member with a quota can be nearly full
     interval: 1m
     input_series:

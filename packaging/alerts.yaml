@@ -36,6 +36,29 @@ groups:
           summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Every write waits for an fsync, which should take less than 10 ms."
 
+      - alert: BatonMemberUnhealthy
+        expr: baton_member_healthy{job="baton"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot sync, store or apply entries in time"
+          description: "Its clients fail over if the other members are healthy. `batonctl status` names the cause."
+
+      - alert: BatonClockSkew
+        expr: abs(baton_clock_offset_seconds{job="baton"}) > 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
+          description: "The member uses the cluster time instead. Check its time synchronization."
+
+      - alert: BatonDivergedStateSaved
+        expr: baton_diverged_states_saved{job="baton"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has saved a diverged state"
+          description: "It may hold writes that the cluster lacks. Review diverged/ in the data directory, then move the files elsewhere."
+
       # Every member reports every alarm. server_id is the member that the alarm names, or 0 for the whole cluster.
       - alert: BatonCorruptAlarm
         expr: max by (job, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="CORRUPT"}) > 0

@@ -16,7 +16,8 @@ pub struct Command {
     /// the entry is applied and requires level 2.
     #[prost(message, optional, tag = "14")]
     pub caller: ::core::option::Option<Caller>,
-    /// Time of the request, as Unix time in milliseconds. Set if the hold history is enabled. Since level 7.
+    /// Time of the request, as Unix time in milliseconds. Set if the hold history is enabled (since level 7), or if the command
+    /// has a request ID (since level 14).
     #[prost(fixed64, tag = "40")]
     pub time: u64,
     /// Exempts the command from the NOSPACE alarm, because it may use the storage reserve. Since level 11.
@@ -24,7 +25,7 @@ pub struct Command {
     pub uses_reserve: bool,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -121,6 +122,9 @@ pub mod command {
         /// Since level 12.
         #[prost(message, tag = "39")]
         QueueStep(super::QueueStep),
+        /// Since level 14.
+        #[prost(message, tag = "42")]
+        BindSession(super::BindSession),
     }
 }
 /// The client on whose behalf a command is proposed.
@@ -164,6 +168,30 @@ pub struct AssignToken {
     /// Auth revision at which the password was verified. The password may differ at a later revision.
     #[prost(uint64, tag = "3")]
     pub auth_revision: u64,
+}
+/// Binds a session to the caller and its auth token, in place of any earlier token.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BindSession {
+    #[prost(int64, tag = "1")]
+    pub lease: i64,
+    /// SHA-256 of the token. Empty for a caller that authenticates by certificate.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub token_hash: ::prost::bytes::Bytes,
+    /// The caller is opening the session, and becomes its owner.
+    #[prost(bool, tag = "3")]
+    pub opens: bool,
+}
+/// The user and the auth token that keep a session alive, in the state store. Backups omit it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SessionBinding {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// Empty if there is no token, or if it was revoked.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub token_hash: ::prost::bytes::Bytes,
+    /// False if the session predates authentication or level 14, so that the user who opened it is unknown.
+    #[prost(bool, tag = "3")]
+    pub is_owner: bool,
 }
 /// Whether authentication is enabled, and the auth revision, which versions the users and roles.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -623,6 +651,16 @@ pub mod stored_answer {
         #[prost(message, tag = "8")]
         QueueStep(super::QueueStepResult),
     }
+}
+/// Requests whose stored responses were evicted together. Since level 14.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EvictedRequests {
+    /// Time of the eviction, as Unix time in milliseconds.
+    #[prost(fixed64, tag = "1")]
+    pub time: u64,
+    /// A hash of the ID, the user and the content of each request.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub fingerprints: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {

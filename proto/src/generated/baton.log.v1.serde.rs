@@ -340,6 +340,140 @@ impl<'de> serde::Deserialize<'de> for BeginStateHash {
         deserializer.deserialize_struct("baton.log.v1.BeginStateHash", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for BindSession {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.lease != 0 {
+            len += 1;
+        }
+        if !self.token_hash.is_empty() {
+            len += 1;
+        }
+        if self.opens {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.BindSession", len)?;
+        if self.lease != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("lease", ToString::to_string(&self.lease).as_str())?;
+        }
+        if !self.token_hash.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("tokenHash", pbjson::private::base64::encode(&self.token_hash).as_str())?;
+        }
+        if self.opens {
+            struct_ser.serialize_field("opens", &self.opens)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for BindSession {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "lease",
+            "token_hash",
+            "tokenHash",
+            "opens",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Lease,
+            TokenHash,
+            Opens,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "lease" => Ok(GeneratedField::Lease),
+                            "tokenHash" | "token_hash" => Ok(GeneratedField::TokenHash),
+                            "opens" => Ok(GeneratedField::Opens),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = BindSession;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.BindSession")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<BindSession, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut lease__ = None;
+                let mut token_hash__ = None;
+                let mut opens__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Lease => {
+                            if lease__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lease"));
+                            }
+                            lease__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TokenHash => {
+                            if token_hash__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tokenHash"));
+                            }
+                            token_hash__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Opens => {
+                            if opens__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("opens"));
+                            }
+                            opens__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(BindSession {
+                    lease: lease__.unwrap_or_default(),
+                    token_hash: token_hash__.unwrap_or_default(),
+                    opens: opens__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.BindSession", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for BumpRevision {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -901,6 +1035,9 @@ impl serde::Serialize for Command {
                 command::Op::QueueStep(v) => {
                     struct_ser.serialize_field("queueStep", v)?;
                 }
+                command::Op::BindSession(v) => {
+                    struct_ser.serialize_field("bindSession", v)?;
+                }
             }
         }
         struct_ser.end()
@@ -984,6 +1121,8 @@ impl<'de> serde::Deserialize<'de> for Command {
             "removeQuota",
             "queue_step",
             "queueStep",
+            "bind_session",
+            "bindSession",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -1029,6 +1168,7 @@ impl<'de> serde::Deserialize<'de> for Command {
             SetQuota,
             RemoveQuota,
             QueueStep,
+            BindSession,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -1091,6 +1231,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "setQuota" | "set_quota" => Ok(GeneratedField::SetQuota),
                             "removeQuota" | "remove_quota" => Ok(GeneratedField::RemoveQuota),
                             "queueStep" | "queue_step" => Ok(GeneratedField::QueueStep),
+                            "bindSession" | "bind_session" => Ok(GeneratedField::BindSession),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -1406,6 +1547,13 @@ impl<'de> serde::Deserialize<'de> for Command {
                                 return Err(serde::de::Error::duplicate_field("queueStep"));
                             }
                             op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::QueueStep)
+;
+                        }
+                        GeneratedField::BindSession => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("bindSession"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::BindSession)
 ;
                         }
                     }
@@ -1965,6 +2113,121 @@ impl<'de> serde::Deserialize<'de> for Entry {
             }
         }
         deserializer.deserialize_struct("baton.log.v1.Entry", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for EvictedRequests {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.time != 0 {
+            len += 1;
+        }
+        if !self.fingerprints.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.EvictedRequests", len)?;
+        if self.time != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("time", ToString::to_string(&self.time).as_str())?;
+        }
+        if !self.fingerprints.is_empty() {
+            struct_ser.serialize_field("fingerprints", &self.fingerprints.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for EvictedRequests {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "time",
+            "fingerprints",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Time,
+            Fingerprints,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "time" => Ok(GeneratedField::Time),
+                            "fingerprints" => Ok(GeneratedField::Fingerprints),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = EvictedRequests;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.EvictedRequests")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<EvictedRequests, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut time__ = None;
+                let mut fingerprints__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Time => {
+                            if time__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("time"));
+                            }
+                            time__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Fingerprints => {
+                            if fingerprints__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("fingerprints"));
+                            }
+                            fingerprints__ = 
+                                Some(map_.next_value::<Vec<::pbjson::private::NumberDeserialize<_>>>()?
+                                    .into_iter().map(|x| x.0).collect())
+                            ;
+                        }
+                    }
+                }
+                Ok(EvictedRequests {
+                    time: time__.unwrap_or_default(),
+                    fingerprints: fingerprints__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.EvictedRequests", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for Expire {
@@ -5401,6 +5664,137 @@ impl<'de> serde::Deserialize<'de> for RemoveQuota {
             }
         }
         deserializer.deserialize_struct("baton.log.v1.RemoveQuota", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SessionBinding {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.user.is_empty() {
+            len += 1;
+        }
+        if !self.token_hash.is_empty() {
+            len += 1;
+        }
+        if self.is_owner {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.SessionBinding", len)?;
+        if !self.user.is_empty() {
+            struct_ser.serialize_field("user", &self.user)?;
+        }
+        if !self.token_hash.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("tokenHash", pbjson::private::base64::encode(&self.token_hash).as_str())?;
+        }
+        if self.is_owner {
+            struct_ser.serialize_field("isOwner", &self.is_owner)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SessionBinding {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "user",
+            "token_hash",
+            "tokenHash",
+            "is_owner",
+            "isOwner",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            User,
+            TokenHash,
+            IsOwner,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "user" => Ok(GeneratedField::User),
+                            "tokenHash" | "token_hash" => Ok(GeneratedField::TokenHash),
+                            "isOwner" | "is_owner" => Ok(GeneratedField::IsOwner),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SessionBinding;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.SessionBinding")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SessionBinding, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut user__ = None;
+                let mut token_hash__ = None;
+                let mut is_owner__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::User => {
+                            if user__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("user"));
+                            }
+                            user__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::TokenHash => {
+                            if token_hash__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tokenHash"));
+                            }
+                            token_hash__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::IsOwner => {
+                            if is_owner__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isOwner"));
+                            }
+                            is_owner__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(SessionBinding {
+                    user: user__.unwrap_or_default(),
+                    token_hash: token_hash__.unwrap_or_default(),
+                    is_owner: is_owner__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.SessionBinding", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for SetQuota {

@@ -59,6 +59,15 @@ pub struct Hello {
     /// Number of streams that this incarnation opened before this one. Since version 2.
     #[prost(uint64, tag = "10")]
     pub serial: u64,
+    /// The incarnation of the cluster that the caller's data belongs to, or 0 if unknown.
+    #[prost(fixed64, tag = "11")]
+    pub cluster_incarnation: u64,
+    /// The caller started without data, and has not served since.
+    #[prost(bool, tag = "12")]
+    pub from_is_new: bool,
+    /// The caller's data shows that the receiver has served in the cluster.
+    #[prost(bool, tag = "13")]
+    pub to_has_served: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendRequest {
@@ -114,7 +123,7 @@ pub struct Call {
     pub id: u64,
     #[prost(
         oneof = "call::Question",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
     )]
     pub question: ::core::option::Option<call::Question>,
 }
@@ -152,6 +161,8 @@ pub mod call {
         RunningHash(super::StateHashRequest),
         #[prost(message, tag = "16")]
         StateDigest(super::StateHashRequest),
+        #[prost(message, tag = "17")]
+        Health(super::HealthRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -160,7 +171,7 @@ pub struct Reply {
     pub id: u64,
     #[prost(
         oneof = "reply::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub answer: ::core::option::Option<reply::Answer>,
 }
@@ -197,6 +208,8 @@ pub mod reply {
         DataHash(super::DataHashResponse),
         #[prost(message, tag = "15")]
         StateHash(super::StateHashResponse),
+        #[prost(message, tag = "16")]
+        Health(super::HealthReport),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -430,6 +443,36 @@ pub struct StateHashResponse {
     /// Changes whenever the member loads its state: at a restart, and when it installs a snapshot.
     #[prost(fixed64, tag = "3")]
     pub incarnation: u64,
+}
+/// Requests the receiver's health and clock. Releases below level 14 refuse it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthReport {
+    /// The member's own wall clock, as Unix time in milliseconds.
+    #[prost(int64, tag = "1")]
+    pub clock_ms: i64,
+    /// How far that clock is ahead of the cluster time.
+    #[prost(sint64, tag = "2")]
+    pub clock_offset_ms: i64,
+    /// Whether the member's cluster time derives from the clocks of a majority.
+    #[prost(bool, tag = "3")]
+    pub has_majority_time: bool,
+    /// Index of the last applied entry.
+    #[prost(uint64, tag = "4")]
+    pub applied: u64,
+    /// How long the member currently takes to sync, store or apply an entry, whichever is slowest.
+    #[prost(uint64, tag = "5")]
+    pub delay_ms: u64,
+    /// Why the member is unhealthy. Empty if it is healthy.
+    #[prost(string, tag = "6")]
+    pub problem: ::prost::alloc::string::String,
+    /// The member leaves its clients and leadership to the other members.
+    #[prost(bool, tag = "7")]
+    pub is_out_of_service: bool,
+    /// Number of diverged states that the member has saved for review.
+    #[prost(uint32, tag = "8")]
+    pub saved_states: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewRequest {

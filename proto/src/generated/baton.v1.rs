@@ -58,7 +58,7 @@ pub mod error {
         Unsupported = 18,
         /// A retry with the same request ID has replaced this call.
         Superseded = 19,
-        /// An earlier call with the same request ID took effect, but its response was too large to remember.
+        /// An earlier call with the same request ID took effect, but its response was too large to store or has been evicted.
         AlreadyApplied = 20,
         /// Some writes of the call took effect. The message has the details.
         PartlyApplied = 21,
@@ -144,6 +144,10 @@ pub struct Capabilities {
     /// Maximum size of a request, in bytes.
     #[prost(uint64, tag = "5")]
     pub max_request_bytes: u64,
+    /// Changes when the cluster is created again or restored from a backup, even if its cluster ID stays the same. Revisions and
+    /// fencing tokens are comparable only within one incarnation.
+    #[prost(uint64, tag = "6")]
+    pub cluster_incarnation: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenSessionRequest {
@@ -3043,6 +3047,12 @@ pub mod problem {
         ScheduleFailing = 13,
         /// A schedule is overdue, or cannot run.
         ScheduleOverdue = 14,
+        /// A member replies, but cannot sync, store or apply entries in time.
+        MemberUnhealthy = 15,
+        /// A member's clock differs from the cluster time by more than a second.
+        ClockSkew = 16,
+        /// A member has saved a diverged state, which may hold writes that the cluster lacks.
+        DivergedStateSaved = 17,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3066,6 +3076,9 @@ pub mod problem {
                 Self::DeadJobs => "DEAD_JOBS",
                 Self::ScheduleFailing => "SCHEDULE_FAILING",
                 Self::ScheduleOverdue => "SCHEDULE_OVERDUE",
+                Self::MemberUnhealthy => "MEMBER_UNHEALTHY",
+                Self::ClockSkew => "CLOCK_SKEW",
+                Self::DivergedStateSaved => "DIVERGED_STATE_SAVED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3086,6 +3099,9 @@ pub mod problem {
                 "DEAD_JOBS" => Some(Self::DeadJobs),
                 "SCHEDULE_FAILING" => Some(Self::ScheduleFailing),
                 "SCHEDULE_OVERDUE" => Some(Self::ScheduleOverdue),
+                "MEMBER_UNHEALTHY" => Some(Self::MemberUnhealthy),
+                "CLOCK_SKEW" => Some(Self::ClockSkew),
+                "DIVERGED_STATE_SAVED" => Some(Self::DivergedStateSaved),
                 _ => None,
             }
         }
@@ -3695,8 +3711,8 @@ pub mod baton_client {
     ///
     /// Retries: after `UNAVAILABLE`, a timeout or a broken connection, a write may or may not have taken effect. To retry safely, send
     /// a unique `baton-request-id` in the metadata (1 to 64 bytes) and reuse it for each retry, on any member. A unary write then
-    /// takes effect once, and each retry returns the first response. The cluster remembers the last 100,000 IDs, or fewer if their
-    /// responses exceed 50 MB. A retry fails with `ALREADY_EXISTS` if the write took effect but its response was too large to remember
+    /// takes effect once, and each retry returns the first response. The cluster remembers each ID for at least a minute, and at least
+    /// the last 500,000. A retry fails with `ALREADY_EXISTS` if the write took effect but its response was evicted or is too large
     /// (about 4 KB). Reusing an ID for a different request fails with `FAILED_PRECONDITION`. Read-only RPCs and streams are not
     /// deduplicated.
     ///
@@ -7322,8 +7338,8 @@ pub mod baton_server {
     ///
     /// Retries: after `UNAVAILABLE`, a timeout or a broken connection, a write may or may not have taken effect. To retry safely, send
     /// a unique `baton-request-id` in the metadata (1 to 64 bytes) and reuse it for each retry, on any member. A unary write then
-    /// takes effect once, and each retry returns the first response. The cluster remembers the last 100,000 IDs, or fewer if their
-    /// responses exceed 50 MB. A retry fails with `ALREADY_EXISTS` if the write took effect but its response was too large to remember
+    /// takes effect once, and each retry returns the first response. The cluster remembers each ID for at least a minute, and at least
+    /// the last 500,000. A retry fails with `ALREADY_EXISTS` if the write took effect but its response was evicted or is too large
     /// (about 4 KB). Reusing an ID for a different request fails with `FAILED_PRECONDITION`. Read-only RPCs and streams are not
     /// deduplicated.
     ///

@@ -2077,6 +2077,9 @@ impl serde::Serialize for Capabilities {
         if self.max_request_bytes != 0 {
             len += 1;
         }
+        if self.cluster_incarnation != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.Capabilities", len)?;
         if !self.version.is_empty() {
             struct_ser.serialize_field("version", &self.version)?;
@@ -2095,6 +2098,11 @@ impl serde::Serialize for Capabilities {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("maxRequestBytes", ToString::to_string(&self.max_request_bytes).as_str())?;
         }
+        if self.cluster_incarnation != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("clusterIncarnation", ToString::to_string(&self.cluster_incarnation).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -2112,6 +2120,8 @@ impl<'de> serde::Deserialize<'de> for Capabilities {
             "minTtlMs",
             "max_request_bytes",
             "maxRequestBytes",
+            "cluster_incarnation",
+            "clusterIncarnation",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -2121,6 +2131,7 @@ impl<'de> serde::Deserialize<'de> for Capabilities {
             Paths,
             MinTtlMs,
             MaxRequestBytes,
+            ClusterIncarnation,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -2147,6 +2158,7 @@ impl<'de> serde::Deserialize<'de> for Capabilities {
                             "paths" => Ok(GeneratedField::Paths),
                             "minTtlMs" | "min_ttl_ms" => Ok(GeneratedField::MinTtlMs),
                             "maxRequestBytes" | "max_request_bytes" => Ok(GeneratedField::MaxRequestBytes),
+                            "clusterIncarnation" | "cluster_incarnation" => Ok(GeneratedField::ClusterIncarnation),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -2171,6 +2183,7 @@ impl<'de> serde::Deserialize<'de> for Capabilities {
                 let mut paths__ = None;
                 let mut min_ttl_ms__ = None;
                 let mut max_request_bytes__ = None;
+                let mut cluster_incarnation__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Version => {
@@ -2207,6 +2220,14 @@ impl<'de> serde::Deserialize<'de> for Capabilities {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::ClusterIncarnation => {
+                            if cluster_incarnation__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("clusterIncarnation"));
+                            }
+                            cluster_incarnation__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(Capabilities {
@@ -2215,6 +2236,7 @@ impl<'de> serde::Deserialize<'de> for Capabilities {
                     paths: paths__.unwrap_or_default(),
                     min_ttl_ms: min_ttl_ms__.unwrap_or_default(),
                     max_request_bytes: max_request_bytes__.unwrap_or_default(),
+                    cluster_incarnation: cluster_incarnation__.unwrap_or_default(),
                 })
             }
         }
@@ -18406,6 +18428,9 @@ impl serde::Serialize for problem::Kind {
             Self::DeadJobs => "DEAD_JOBS",
             Self::ScheduleFailing => "SCHEDULE_FAILING",
             Self::ScheduleOverdue => "SCHEDULE_OVERDUE",
+            Self::MemberUnhealthy => "MEMBER_UNHEALTHY",
+            Self::ClockSkew => "CLOCK_SKEW",
+            Self::DivergedStateSaved => "DIVERGED_STATE_SAVED",
         };
         serializer.serialize_str(variant)
     }
@@ -18432,6 +18457,9 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
             "DEAD_JOBS",
             "SCHEDULE_FAILING",
             "SCHEDULE_OVERDUE",
+            "MEMBER_UNHEALTHY",
+            "CLOCK_SKEW",
+            "DIVERGED_STATE_SAVED",
         ];
 
         struct GeneratedVisitor;
@@ -18487,6 +18515,9 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
                     "DEAD_JOBS" => Ok(problem::Kind::DeadJobs),
                     "SCHEDULE_FAILING" => Ok(problem::Kind::ScheduleFailing),
                     "SCHEDULE_OVERDUE" => Ok(problem::Kind::ScheduleOverdue),
+                    "MEMBER_UNHEALTHY" => Ok(problem::Kind::MemberUnhealthy),
+                    "CLOCK_SKEW" => Ok(problem::Kind::ClockSkew),
+                    "DIVERGED_STATE_SAVED" => Ok(problem::Kind::DivergedStateSaved),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }

@@ -466,15 +466,15 @@ impl ApplyLoop {
         })
     }
 
-    /// A state that was never compared with the other members may have diverged under an earlier release, and hold the only copy
-    /// of an acknowledged write. A member that falls behind during its upgrade must not lose that to a snapshot.
+    /// The local state may hold the only copy of an acknowledged write, if other members have lost data or diverged. A snapshot
+    /// must not destroy that copy.
     async fn save_if_contradicted(
         &self,
         last: log::LogId,
         incoming: Arc<dyn Snapshot>,
     ) -> io::Result<()> {
-        let is_uncompared = self.applied.borrow().is_some() && !self.hashes.is_comparable();
-        let Some(dir) = self.salvage_dir.clone().filter(|_| is_uncompared) else {
+        let has_state = self.applied.borrow().is_some();
+        let Some(dir) = self.salvage_dir.clone().filter(|_| has_state) else {
             return Ok(());
         };
         let own =

@@ -5,7 +5,9 @@ mod jwt;
 mod passwords;
 mod rate_limits;
 mod rpc_permissions;
+mod session_token;
 mod simple_tokens;
+mod verified_passwords;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ pub use jwt::{Jwt, JwtOptions};
 pub use passwords::{PasswordError, Passwords};
 pub use rate_limits::{RateLimited, RateLimits};
 pub use rpc_permissions::{Requirement, requirement_of};
+pub use session_token::{PresentedToken, accepts_expired_token};
 pub use simple_tokens::{SimpleTokens, UnindexedToken, UnknownToken};
 
 use crate::base::chaos::{Mutant, planted};

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Semaphore;
 
+use super::verified_passwords::VerifiedPasswords;
+
 /// bcrypt ignores password bytes beyond this length.
 const BYTES_MAX: usize = 72;
 
@@ -17,6 +19,7 @@ pub struct Passwords {
     cost: u32,
     permits: Arc<Semaphore>,
     waiting: AtomicUsize,
+    verified: Arc<VerifiedPasswords>,
 }
 
 /// Why a password was not hashed.
@@ -45,6 +48,7 @@ impl Passwords {
             cost,
             permits: Arc::new(Semaphore::new((processors / 2).max(1))),
             waiting: AtomicUsize::new(0),
+            verified: Arc::new(VerifiedPasswords::new()),
         }
     }
 
@@ -81,8 +85,21 @@ impl Passwords {
         // CVE-2020-15115: anyone could log in as a user with an empty password.
         let can_match = hash.is_some() && !password.is_empty();
         let hash = hash.unwrap_or_else(|| dummy_hash(self.cost));
-        let verified = self.work(move || bcrypt::verify(password, &hash));
-        Ok(verified.await?.unwrap_or(false) && can_match)
+        let verified = Arc::clone(&self.verified);
+        let fingerprint = verified.fingerprint(&password, &hash);
+        if verified.contains(&fingerprint) {
+            return Ok(can_match);
+        }
+        let verify = move || {
+            // Another login of the same user may have been ahead in the queue.
+            let matches =
+                verified.contains(&fingerprint) || bcrypt::verify(password, &hash).unwrap_or(false);
+            if matches && can_match {
+                verified.insert(fingerprint);
+            }
+            matches && can_match
+        };
+        self.work(verify).await
     }
 
     #[allow(clippy::disallowed_methods)] // bcrypt blocks for about 100 ms.
@@ -139,6 +156,20 @@ mod tests {
             .permits
             .acquire_many(u32::try_from(permits).unwrap());
         drop(all.await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn only_a_verified_password_and_hash_skip_bcrypt() {
+        let passwords = Passwords::new(4);
+        let [hash, changed] = ["right", "new"].map(|it| bcrypt::hash(it, 4).unwrap());
+        let verify =
+            |password: &str, hash: &str| passwords.verify(password.into(), Some(hash.into()));
+        assert_eq!(verify("right", &hash).await, Ok(true));
+        assert_eq!(verify("wrong", &hash).await, Ok(false));
+        passwords.waiting.store(WAITING_MAX, Ordering::Relaxed);
+        assert_eq!(verify("right", &hash).await, Ok(true));
+        assert_eq!(verify("wrong", &hash).await, Err(PasswordError::Busy));
+        assert_eq!(verify("right", &changed).await, Err(PasswordError::Busy));
     }
 
     /// Uses a hash from older etcd releases, which accepted passwords of any length.

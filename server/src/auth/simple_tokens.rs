@@ -15,8 +15,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 type Hash = [u8; 32];
 
-/// The valid tokens. Every member learns each token's hash from the Raft log and keeps it only in memory, so users must log
-/// in again after a restart.
+/// The valid tokens. Every member learns each token's hash from the Raft log and keeps it only in memory, so only tokens that
+/// are bound to a session survive a restart.
 #[derive(Debug)]
 pub struct SimpleTokens {
     /// How long a token stays valid after its last use.
@@ -82,6 +82,11 @@ impl SimpleTokens {
                 swept: Instant::now(),
             }),
         }
+    }
+
+    /// Returns how long a token stays valid after its last use.
+    pub fn ttl(&self) -> Duration {
+        self.ttl
     }
 
     /// Registers a token by its hash.

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 13;
+pub const LEVEL: u32 = 14;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -43,6 +43,12 @@ pub const WITH_QUOTAS: u32 = 11;
 pub const WITH_QUEUE_STEPS: u32 = 12;
 /// First feature level that supports client-renewed sessions. Older releases would report deadlocks between their independent holds.
 pub const WITH_SESSIONS: u32 = baton_state_machine::NUMBERED_WRITERS_LEVEL;
+/// First feature level at which a session is bound to its user and auth token.
+pub const WITH_SESSION_BINDINGS: u32 = 14;
+/// First feature level at which each user has its own request IDs, and a late retry fails instead of taking effect again.
+pub const WITH_SCOPED_REQUEST_IDS: u32 = baton_state_machine::SCOPED_REQUEST_IDS_LEVEL;
+/// First feature level at which job metadata counts toward a byte quota.
+pub const WITH_QUOTA_METADATA: u32 = baton_state_machine::QUOTA_METADATA_LEVEL;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -111,6 +117,7 @@ pub fn needed_by(op: &Op) -> u32 {
         Op::EndLeases(_) => WITH_ENDED_LEASES,
         Op::SetQuota(_) | Op::RemoveQuota(_) => WITH_QUOTAS,
         Op::QueueStep(_) => WITH_QUEUE_STEPS,
+        Op::BindSession(_) => WITH_SESSION_BINDINGS,
     }
 }
 

@@ -3,11 +3,13 @@
 pub(crate) mod ack_timeout;
 pub mod chaos;
 pub mod clock;
+pub mod cluster_clock;
 pub(crate) mod cluster_version;
 pub(crate) mod core_thread;
 pub(crate) mod cpu_pressure;
 pub(crate) mod fair_semaphore;
 pub mod feature_level;
+pub(crate) mod incarnation;
 pub(crate) mod log_throttle;
 pub mod memory;
 pub(crate) mod new_cluster;

@@ -9,7 +9,8 @@ use baton_state_machine::State;
 /// Build metadata in a published version. It must precede the feature level, which older releases expect at the end.
 const MARK: &str = "+compacts";
 
-fn versions(state: &State) -> impl Iterator<Item = &str> {
+/// Returns the versions that the members have published.
+pub fn versions(state: &State) -> impl Iterator<Item = &str> {
     let members = state.members().keys();
     members.filter_map(|id| state.member_version(*id))
 }
@@ -24,8 +25,13 @@ pub fn version_to_publish(state: &State, version: &str) -> String {
     if versions(state).next().is_some() && !compacts_by_default(state) {
         return version.to_owned();
     }
+    with_mark(version, MARK)
+}
+
+/// Inserts `mark` before the other build metadata of `version`.
+pub fn with_mark(version: &str, mark: &str) -> String {
     let (release, metadata) = version.split_at(version.find('+').unwrap_or(version.len()));
-    [release, MARK, metadata].concat()
+    [release, mark, metadata].concat()
 }
 
 #[cfg(test)]

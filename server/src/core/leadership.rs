@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use baton_proto::log::command::Op;
-use baton_proto::log::{Command, Expire, LogId};
+use baton_proto::log::{Command, LogId};
 use baton_proto::peer::{Purpose, call, reply};
 use prost::Message;
 use tokio::sync::watch;
@@ -83,6 +83,25 @@ impl Core {
             (is_disconnected, Reverse(*matched), *silence)
         });
         voters.into_iter().map(|(id, _)| id).collect()
+    }
+
+    /// Transfers leadership if this member is the leader and has a successor. Each successor gets the time `limit`.
+    pub async fn hand_over(&self, limit: Duration) {
+        // A successor may have stopped without this member having noticed. In that case, try the next one.
+        for to in self.successors() {
+            if !self.is_leader() {
+                break;
+            }
+            match tokio::time::timeout(limit, self.transfer_leader(to)).await {
+                Ok(Ok(next)) => tracing::info!(to = format!("{next:x}"), "transferred leadership"),
+                Ok(Err(_)) | Err(_) => {
+                    tracing::warn!(
+                        to = format!("{to:x}"),
+                        "leadership transfer failed or was not confirmed in time"
+                    );
+                }
+            }
+        }
     }
 
     /// Transfers leadership to `to` and returns the next leader, which may be a different member. If no member takes over, this
@@ -255,14 +274,13 @@ impl Core {
         }
     }
 
-    /// Commits the lessor's announcements, without waiting for the apply loop or reading the state. On false, the outcome is
-    /// unknown.
-    pub(crate) async fn announce(&self, announcements: Expire) -> bool {
-        let term = announcements.term;
+    /// Commits an operation of feature level 0 if this member leads `term`, without waiting for the apply loop or reading the
+    /// state. On false, the outcome is unknown.
+    pub(crate) async fn commit_in_term(&self, term: u64, op: Op) -> bool {
         let command = Command {
             origin: self.member_id(),
             request_id: self.unique_id(),
-            op: Some(Op::Expire(announcements)),
+            op: Some(op),
             ..Command::default()
         };
         let committed = self

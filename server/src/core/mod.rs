@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 mod defrag;
+mod health;
 mod leadership;
 mod members;
 pub(crate) mod overload;
@@ -14,8 +15,8 @@ pub(crate) mod scan;
 mod status;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use baton_proto::log::{self, Caller};
@@ -28,6 +29,7 @@ use crate::apply::delete_notify::DeleteNotifier;
 use crate::apply::lessor::LeaseView;
 use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::Auth;
+use crate::base::incarnation::Incarnation;
 use crate::config::MemberRules;
 use crate::core::read_index::ReadRounds;
 use crate::peer::Peers;
@@ -54,7 +56,7 @@ pub use status::RaftStatus;
 pub struct Identity {
     /// ID of this member.
     pub member_id: u64,
-    /// ID of the cluster.
+    /// ID of the cluster between members, which derives from the bootstrap flags.
     pub cluster_id: u64,
     /// Maximum duration of a request.
     pub request_timeout: Duration,
@@ -103,6 +105,9 @@ pub(crate) struct Shared {
     pub compaction_hashes: Arc<CompactionHashes>,
     pub request_times: RequestTimes,
     pub overload: overload::Overload,
+    pub health: health::Health,
+    /// Set before this member serves clients.
+    pub incarnation: OnceLock<Incarnation>,
 }
 
 /// The handle on the cluster that all services share. Cloning is cheap.
@@ -122,9 +127,14 @@ impl Core {
         self.shared.identity.member_id
     }
 
-    /// Returns the ID of the cluster.
+    /// Returns the ID of the cluster that clients see.
     pub fn cluster_id(&self) -> u64 {
-        self.shared.identity.cluster_id
+        self.incarnation().cluster_id
+    }
+
+    pub(crate) fn incarnation(&self) -> Incarnation {
+        let known = self.shared.incarnation.get().copied();
+        known.unwrap_or(Incarnation::unmarked(self.identity().cluster_id))
     }
 
     /// Returns the request latency metrics.

@@ -3,8 +3,8 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
-    AddGuard, AssignToken, BeginStateHash, Caller, DataDiffers, EndLeases, Expire, GrantLease,
-    KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
+    AddGuard, AssignToken, BeginStateHash, BindSession, Caller, DataDiffers, EndLeases, Expire,
+    GrantLease, KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
 };
 use baton_state_machine::{QueueStepOutcome, Response};
 
@@ -101,5 +101,5 @@ proposals! {
 
 without_answer! {
     Publish Expire BeginStateHash AssignToken DataDiffers V2Expire AddGuard RemoveGuard GrantLease
-    KeepHistory EndLeases SetQuota RemoveQuota
+    KeepHistory EndLeases SetQuota RemoveQuota BindSession
 }

@@ -24,7 +24,6 @@ use crate::base::feature_level;
 use crate::peer::CallError;
 use crate::raft::Proposed;
 use crate::storage::flusher::QUEUE_BYTES_MAX;
-use crate::telemetry::logging::since_epoch;
 
 /// Delay before retrying a settle request to an unreachable leader.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -216,7 +215,7 @@ impl Core {
         let mut command = Command {
             origin: identity.member_id,
             request_id: id,
-            level: feature_level::needed_by(&op).max(self.holder_rules_level(&op)),
+            level: feature_level::needed_by(&op).max(self.rules_level(&op)),
             caller: caller.cloned(),
             time: self.history_timestamp(&op),
             uses_reserve: false,
@@ -247,13 +246,13 @@ impl Core {
             _ => false,
         };
         match may_change && self.state().read().holds_kept() > 0 {
-            true => u64::try_from(since_epoch().as_millis()).unwrap_or_default(),
+            true => self.clock().now_ms(),
             false => 0,
         }
     }
 
-    /// Returns the feature level that selects who counts as a lock's holder, or 0 if the effect of `op` does not depend on that.
-    fn holder_rules_level(&self, op: &Op) -> u32 {
+    /// Returns the feature level that selects the rules for quotas and lock holders, or 0 if neither affects `op`.
+    fn rules_level(&self, op: &Op) -> u32 {
         let changes_keys = matches!(
             op,
             Op::Put(_)
@@ -267,16 +266,21 @@ impl Core {
             return 0;
         }
         let state = self.state().read();
-        match state.tracks_holders()
-            && feature_level::of_cluster(&state) >= feature_level::WITH_SESSIONS
-        {
-            true => feature_level::WITH_SESSIONS,
-            false => 0,
-        }
+        let may_grow = matches!(op, Op::Put(_) | Op::Txn(_) | Op::QueueStep(_));
+        let has_quotas = may_grow && !state.quotas().by_prefix().is_empty();
+        let rules = [
+            has_quotas.then_some(feature_level::WITH_QUOTA_METADATA),
+            state
+                .tracks_holders()
+                .then_some(feature_level::WITH_SESSIONS),
+        ];
+        let is_reached = |level: &u32| feature_level::of_cluster(&state) >= *level;
+        rules.into_iter().flatten().find(is_reached).unwrap_or(0)
     }
 
     /// Sets the feature level that a command needs. Fails if the cluster has not reached that level.
     fn set_feature_level(&self, command: &mut Command) -> Result<(), ProposeError> {
+        let is_deduplicated = has_request_id(command);
         let is_client = |c: &&mut Caller| {
             !c.user.is_empty() || !c.fencing_tokens.is_empty() || !c.retry_id.is_empty()
         };
@@ -287,6 +291,10 @@ impl Core {
         let level = feature_level::of_cluster(&self.state().read());
         if command.level > level {
             return Err(ProposeError::MembersTooOld);
+        }
+        if is_deduplicated && level >= feature_level::WITH_SCOPED_REQUEST_IDS {
+            command.level = command.level.max(feature_level::WITH_SCOPED_REQUEST_IDS);
+            command.time = self.clock().now_ms();
         }
         if let Some(caller) = &mut caller {
             let needs_guards = !caller.fencing_tokens.is_empty() || !caller.retry_id.is_empty();
@@ -474,6 +482,18 @@ impl Core {
     pub async fn propose_backpressure(&self) {
         self.shared.flusher.room(QUEUE_BYTES_MAX).await;
     }
+}
+
+/// Whether a command stores a response: for its caller, or for a waiter to which it hands jobs.
+fn has_request_id(command: &Command) -> bool {
+    let claims = match &command.op {
+        Some(Op::QueueStep(step)) => &step.claims[..],
+        _ => &[],
+    };
+    let waiters = claims.iter().flat_map(|claim| &claim.caller);
+    waiters
+        .chain(&command.caller)
+        .any(|it| !it.retry_id.is_empty())
 }
 
 /// Exponential backoff between attempts, cut short by a leader change.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use baton_proto::log::Expire;
+use baton_proto::log::command::Op;
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
 
@@ -103,7 +104,11 @@ pub(super) async fn watch(
         };
         if has_ended {
             if !*core.stopping().borrow() {
-                fatal("Raft stopped unexpectedly: restart this member".to_owned());
+                fatal(
+                    "Raft stopped unexpectedly: see the errors above. If other members have lost data, this member may hold the \
+                     only copy of committed writes, so copy its data directory before you restart it"
+                        .to_owned(),
+                );
             }
             return;
         }
@@ -130,7 +135,7 @@ pub(super) async fn run_lessor(core: Core, lessor: Arc<Lessor>) {
             async move {
                 reach(Point::LeaseExpire).await;
                 if expire.lease_ids.is_empty() {
-                    let is_committed = core.announce(expire).await;
+                    let is_committed = core.commit_in_term(expire.term, Op::Expire(expire)).await;
                     return is_committed.then_some(()).ok_or(ProposeError::Timeout);
                 }
                 core.caught_up().await.ok_or(ProposeError::Timeout)?;

@@ -6,8 +6,10 @@
 pub(crate) mod boot;
 mod dev;
 mod leadership;
+mod lineage;
 pub(crate) mod peer_handler;
 pub mod process;
+mod publish;
 pub(crate) mod recovery;
 #[cfg(tokio_unstable)]
 pub mod sim;
@@ -21,7 +23,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
-use baton_proto::log::{Publish, StoredMembership};
+use baton_proto::log::StoredMembership;
 use baton_state_machine::{Effect, State, Table, ValueCacheLimits};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
@@ -37,7 +39,6 @@ use crate::apply::lessor::{LeaseView, Lessor};
 use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::{Auth, AuthOptions};
 use crate::base::chaos::{Mutant, planted};
-use crate::base::new_cluster;
 use crate::config::MetricNames;
 use crate::core::overload::Overload;
 use crate::core::proposal::INTERNAL_CALLER;
@@ -172,6 +173,7 @@ impl Node {
             tracing::warn!(error = REMOVED_MEMBER_ERROR, "server error");
             return Err(io::Error::other(REMOVED_MEMBER_HELP));
         }
+        *peers.lineage().lock() = lineage::recover(&identity, &recovered, &log)?;
         // Addresses of members that were added since are in the membership.
         let membership = recovered.membership.membership.iter();
         for (id, node) in membership.flat_map(|m| &m.nodes) {
@@ -192,6 +194,7 @@ impl Node {
             &fatal,
             |state, members| {
                 let effects = effects(
+                    identity.clone(),
                     state,
                     members,
                     Arc::clone(&lessor),
@@ -256,6 +259,7 @@ impl Node {
                 tokio::spawn(run_rounds),
                 tokio::spawn(raft::seeded(seed ^ 0xc10c, run_timers)),
                 tokio::spawn(watch_leadership),
+                tokio::spawn(raft::seeded(seed ^ 0x4ea1, core.clone().monitor_health())),
                 tokio::spawn(leadership::run_lessor(core.clone(), Arc::clone(&lessor))),
                 tokio::spawn(core.clone().promote_new_members()),
                 tokio::spawn(peers.maintain_offers(acceptor.clone().into_accept())),
@@ -311,31 +315,9 @@ impl Node {
         let core = &self.core;
         core.shared.raft.recovered().await;
         core.wait_until_voter().await;
-        loop {
-            if let Err(error) = core.read_barrier().await {
-                tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
-                continue;
-            }
-            let version = new_cluster::version_to_publish(&core.state().read(), &options.version);
-            let published = {
-                let state = core.state().read();
-                let me = core.member_id();
-                state.members().get(&me).is_some_and(|m| {
-                    m.name == options.name && m.client_ur_ls == options.client_urls
-                }) && state.member_version(me) == Some(&version)
-            };
-            if published {
-                break;
-            }
-            let publish = Publish {
-                member_id: core.member_id(),
-                name: options.name.clone(),
-                client_urls: options.client_urls.clone(),
-                version,
-            };
-            if let Err(error) = core.propose(INTERNAL_CALLER, publish).await {
-                tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
-            }
+        publish::publish(core, options).await;
+        if !core.clock().is_of_majority() {
+            core.probe_voters().await;
         }
         self.clear_divergence_alarm().await;
         self.activity.start(&options.metric_names);
@@ -361,19 +343,7 @@ impl Node {
 
     /// Transfers leadership if this member is the leader and has a successor.
     pub async fn hand_over(&self) {
-        let core = &self.core;
-        // A successor may have stopped without this member having noticed. In that case, try the next one.
-        for to in core.successors() {
-            if !core.is_leader() {
-                break;
-            }
-            match tokio::time::timeout(TRANSFER_TIMEOUT, core.transfer_leader(to)).await {
-                Ok(Ok(next)) => tracing::info!(to = format!("{next:x}"), "transferred leadership"),
-                Ok(Err(_)) | Err(_) => {
-                    tracing::warn!(to = format!("{to:x}"), "leadership transfer failed");
-                }
-            }
-        }
+        self.core.hand_over(TRANSFER_TIMEOUT).await;
     }
 
     /// Stops all components. A leader should [hand over](Self::hand_over) first, or the cluster has no leader until the
@@ -548,6 +518,8 @@ fn core(
         compaction_hashes,
         request_times: RequestTimes::default(),
         has_raised_nospace: false.into(),
+        health: Default::default(),
+        incarnation: Default::default(),
     };
     let shared = Arc::new(shared);
     (Core { shared }, leadership_sender, run_rounds)
@@ -555,6 +527,7 @@ fn core(
 
 /// Returns the callback that dispatches the effects of applied entries to the components.
 fn effects(
+    identity: Identity,
     state: Arc<RwLock<State>>,
     members: Arc<Mutex<StoredMembership>>,
     lessor: Arc<Lessor>,
@@ -572,9 +545,12 @@ fn effects(
                     compactor.send_replace(*revision);
                 }
                 Effect::MembersChanged => {
-                    for (id, member) in state.read().members() {
+                    let state = state.read();
+                    lineage::update(&mut peers.lineage().lock(), &identity, &state);
+                    for (id, member) in state.members() {
                         peers.set_urls(*id, member.peer_ur_ls.clone());
                     }
+                    drop(state);
                     for id in &members.lock().removed {
                         if !planted(Mutant::RemovedVotes) {
                             peers.forget(*id);

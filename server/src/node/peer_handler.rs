@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
+use super::lineage;
 use crate::apply::lessor::Lessor;
 use crate::base::chaos::{Mutant, Point, apply_twice, planted, reach};
 use crate::base::core_thread::pausable;
@@ -116,12 +117,12 @@ impl Acceptor {
             return Ok(());
         }
         let refused = |why: String| Err(io::Error::other(why));
-        if hello.cluster_id != self.core.cluster_id() {
+        if hello.cluster_id != self.core.identity().cluster_id {
             return refused(format!(
                 "cluster ID mismatch: this member belongs to cluster {:x}, the caller to {:x}. All members must be bootstrapped \
                  with the same --initial-cluster and --initial-cluster-token, or restored from the same snapshot with the same \
                  tool and options: bootstrap or restore the mismatched member again",
-                self.core.cluster_id(),
+                self.core.identity().cluster_id,
                 hello.cluster_id
             ));
         }
@@ -162,6 +163,7 @@ impl Acceptor {
             self.runtime.spawn(peers.clone().relay(hello, stream));
             return Ok(());
         }
+        lineage::check(&self.core, &hello)?;
         if hello.passed_on {
             peers.cannot_connect(hello.from);
         }
@@ -257,7 +259,7 @@ impl Acceptor {
                     };
                     let state = self.core.state().read();
                     reply::Answer::Members(MembersResponse {
-                        cluster_id: self.core.cluster_id(),
+                        cluster_id: self.core.identity().cluster_id,
                         members: state.members().values().cloned().collect(),
                         may_be_old,
                         bootstrap_token: self.tokens.bootstrap.clone(),
@@ -352,6 +354,11 @@ impl Acceptor {
             Some(call::Question::Transfer(_)) if *self.core.shared.stopping.borrow() => {
                 refuse(refused::Reason::Unavailable, "this member is stopping")
             }
+            Some(call::Question::Transfer(_)) if self.core.is_out_of_service() => refuse(
+                refused::Reason::Unavailable,
+                "this member is out of service",
+            ),
+            Some(call::Question::Health(_)) => reply::Answer::Health(self.core.health_report()),
             _ => Box::pin(self.consensus(&call)).await,
         };
         let reply = Reply {

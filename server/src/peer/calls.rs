@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::routes::Router;
 use super::traffic::{HeartbeatStats, Link};
-use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream, send_paced};
+use super::{Accept, FRAMES_BUFFERED, Lineage, PeerNet, PeerStream, send_paced};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +77,11 @@ impl Peers {
                 appends_received: AtomicU64::new(0),
             }),
         }
+    }
+
+    /// Returns the lineage that new streams announce and are checked against.
+    pub fn lineage(&self) -> &Mutex<Lineage> {
+        &self.shared.router.lineage
     }
 
     /// Sets a member's peer URLs.

@@ -5,12 +5,14 @@
 
 mod calls;
 mod grpc;
+mod lineage;
 mod routes;
 mod tls;
 mod traffic;
 
 pub use calls::{CallError, Peers};
 pub use grpc::{Accept, GrpcNet, NOT_FOR_CLIENTS, serve};
+pub use lineage::{Lineage, LineageConflict};
 pub use routes::dialed_within;
 pub use traffic::{Direction, HeartbeatStats, Transfer};
 

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 
-use super::{Accept, PROTOCOL_VERSIONS, PeerNet, PeerStream, REMOVED, round_trip_max};
+use super::{Accept, Lineage, PROTOCOL_VERSIONS, PeerNet, PeerStream, REMOVED, round_trip_max};
 use crate::config::Url;
 
 /// The start of the error with which a member of another cluster refuses a stream.
@@ -89,6 +89,7 @@ pub(super) struct Router {
     removed: watch::Sender<bool>,
     /// Reports peers whose process has exited, as shown by a refused connection or a new start ID.
     ended: broadcast::Sender<u64>,
+    pub(super) lineage: Mutex<Lineage>,
 }
 
 struct PeerState {
@@ -156,6 +157,7 @@ impl Router {
             members: watch::Sender::default(),
             removed: watch::Sender::default(),
             ended: broadcast::Sender::new(EXITS_BUFFERED),
+            lineage: Mutex::default(),
         }
     }
 
@@ -252,7 +254,7 @@ impl Router {
     }
 
     fn hello(&self, to: u64, purpose: Purpose) -> Hello {
-        Hello {
+        self.lineage.lock().stamp(Hello {
             cluster_id: self.cluster_id,
             from: self.member_id,
             to,
@@ -262,7 +264,7 @@ impl Router {
             start: self.start,
             serial: self.opened.fetch_add(1, Ordering::Relaxed),
             ..Hello::default()
-        }
+        })
     }
 
     /// Opens a stream over the best route, racing the next one whenever an attempt is slow.
@@ -273,6 +275,10 @@ impl Router {
         let hello = self.hello(to, purpose);
         let is_reachable = self.with(to, |peer| peer.is_reachable.subscribe());
         let was_reachable = *is_reachable.borrow();
+        if purpose == Purpose::Snapshot && was_reachable {
+            // The caller retries. A transfer over another route would be cut short when a brief outage ends.
+            return self.connect(to, hello).await;
+        }
         let mut routes = match purpose {
             // A snapshot justifies retrying the direct route, and its routes are not raced.
             Purpose::Snapshot => [Route::Direct, Route::Offer, Route::Relay],

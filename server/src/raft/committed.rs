@@ -6,8 +6,9 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Raft;
+use super::log_store::LogStore;
 use super::types::FnResponder;
-use crate::storage::wal::Payload;
+use crate::storage::wal::{Log, LogId, Payload};
 
 /// Maximum size of the entries in one read.
 const READ_BYTES: usize = 256 << 10;
@@ -29,6 +30,20 @@ impl Raft {
     /// Returns the index of the last log entry, which may not be committed yet.
     pub fn last_index(&self) -> u64 {
         self.last_log_id().map_or(0, |id| id.index)
+    }
+
+    /// Returns the indexes of the last durable entry and of the last appended entry.
+    pub fn sync_progress(&self) -> (u64, u64) {
+        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
+        let progress = |log: Log| (index(log.last_durable()), index(log.state().last));
+        self.log.upgrade().map(progress).unwrap_or_default()
+    }
+
+    /// Waits until all appended entries are durable. If the WAL fails, it stops the member.
+    pub async fn synced(&self) {
+        if let Some(log) = self.log.upgrade() {
+            let _ = LogStore::new(log).flushed().await;
+        }
     }
 
     /// Reads the first few of these committed entries: the index of each, and its command if it has one. Returns `None` if the

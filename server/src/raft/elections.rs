@@ -107,6 +107,11 @@ impl Raft {
         is_quorum
     }
 
+    /// Whether `members` form a quorum.
+    pub fn is_quorum(&self, members: &BTreeSet<u64>) -> bool {
+        !members.is_empty() && is_quorum(&self.membership(), members)
+    }
+
     fn is_only_voter(&self) -> bool {
         self.voters() == [self.member_id]
     }

@@ -115,6 +115,9 @@ pub enum RpcError {
     NoSuccessor,
     RetryDiffers,
     AnswerTooLong,
+    ResponseEvicted,
+    /// This member is unhealthy, and ends its streams.
+    OutOfService,
     QueueFull,
     /// A later part of a PushJobs call failed, with this code and description.
     PartlyPushed(Code, Arc<str>),
@@ -390,6 +393,14 @@ impl RpcError {
             Self::RetryDiffers => (
                 FailedPrecondition,
                 "baton: this baton-request-id was already used for a different request: give each request a unique ID",
+            ),
+            Self::ResponseEvicted => (
+                AlreadyExists,
+                "baton: this request was already applied, but its response is no longer stored",
+            ),
+            Self::OutOfService => (
+                Unavailable,
+                "baton: this member is unhealthy and out of service: use another endpoint, and see `batonctl status`",
             ),
             Self::AnswerTooLong => (
                 AlreadyExists,
@@ -781,6 +792,7 @@ impl From<ApplyError> for RpcError {
             ApplyError::TooManyQuotas => Self::TooManyQuotas,
             ApplyError::RetryDiffers => Self::RetryDiffers,
             ApplyError::AnswerTooLong => Self::AnswerTooLong,
+            ApplyError::ResponseEvicted => Self::ResponseEvicted,
         }
     }
 }

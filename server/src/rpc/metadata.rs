@@ -137,8 +137,22 @@ pub(crate) fn require_leader(metadata: &mut MetadataMap) {
     metadata.insert(REQUIRE_LEADER, MetadataValue::from_static("true"));
 }
 
-/// Resolves with the error that must end an open stream: the server is stopping, or a required leader has been missing for three
-/// election timeouts.
+/// Returns the error with which a member that is out of service refuses the RPC at `path`. The member still serves operators, and
+/// renewals, which need no disk: a holder may know no other endpoint.
+pub fn out_of_service_refusal(path: &str) -> Option<RpcError> {
+    match path.strip_prefix('/')?.split_once('/')? {
+        ("grpc.health.v1.Health" | "etcdserverpb.Maintenance", _)
+        | (_, "LeaseKeepAlive" | "RenewSession" | "MemberList")
+        | (_, "GetCapabilities" | "GetDiagnostics" | "GetOverview") => None,
+        // etcd's client cancels a watch on "no leader", but resumes it after any other UNAVAILABLE.
+        (_, "Watch") => Some(RpcError::OutOfService),
+        // Clients know that this error had no effect, and retry on another member.
+        _ => Some(RpcError::NoLeader),
+    }
+}
+
+/// Resolves with the error that must end an open stream: the server is stopping or out of service, or a required leader has been
+/// missing for three election timeouts.
 pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
     let election_timeout = core.identity().election_timeout;
     let leadership = core.leadership();
@@ -150,9 +164,13 @@ pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
         }
     };
     let mut stopping = core.stopping();
+    // Waiting for a change gives a new keepalive stream time to renew its leases.
+    let mut is_out = core.out_of_service();
+    let out_of_service = async { while is_out.changed().await.is_ok() && !*is_out.borrow() {} };
     tokio::select! {
         _ = stopping.wait_for(|stopping| *stopping) => RpcError::Stopped,
         () = leader_lost => RpcError::LeaderLost,
+        () = out_of_service => RpcError::OutOfService,
     }
 }
 

@@ -130,6 +130,7 @@ impl RpcError {
             | Self::TimeoutConnectionLost
             | Self::TimeoutLeaderTransfer
             | Self::LeaderLost
+            | Self::OutOfService
             | Self::Stopped
             | Self::HistoryLost
             | Self::WatchCanceled
@@ -147,7 +148,7 @@ impl RpcError {
             | Self::MembersTooOld
             | Self::DowngradeNotEnabled => Reason::Unsupported,
             Self::SupersededByRetry => Reason::Superseded,
-            Self::AnswerTooLong => Reason::AlreadyApplied,
+            Self::AnswerTooLong | Self::ResponseEvicted => Reason::AlreadyApplied,
             Self::PartlyApplied(_) | Self::PartlyPushed(..) => Reason::PartlyApplied,
             Self::MalformedEntry | Self::ReclaimFailed | Self::BackupFailed => Reason::Internal,
         }

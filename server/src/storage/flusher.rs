@@ -75,6 +75,8 @@ pub struct Flusher {
 #[derive(Default)]
 struct Queued {
     bytes: AtomicU64,
+    /// Number of batches written so far.
+    batches: AtomicU64,
     drained: Notify,
     /// Signals the flusher to stop coalescing and write now.
     urgent: Notify,
@@ -163,6 +165,13 @@ impl Flusher {
             }
             drained.await;
         }
+    }
+
+    /// Returns the number of batches written, and the number that a caller of [`room`](Self::room) waits for at least.
+    pub fn progress(&self, bytes_max: u64) -> (u64, u64) {
+        let written = self.queued.batches.load(Ordering::Relaxed);
+        let is_full = self.queued.bytes.load(Ordering::Relaxed) > memory::scaled(bytes_max);
+        (written, written + u64::from(is_full))
     }
 
     /// Returns a durable view that includes everything queued so far.
@@ -412,6 +421,7 @@ impl Work {
         point(Point::FlushAfterWrite);
         self.unsynced += *bytes;
         self.queued.bytes.fetch_sub(*bytes, Ordering::Relaxed);
+        self.queued.batches.fetch_add(1, Ordering::Relaxed);
         // Each waiter has its own threshold.
         self.queued.drained.notify_waiters();
         *bytes = 0;

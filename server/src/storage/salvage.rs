@@ -95,23 +95,43 @@ pub fn save_if_contradicted(
     Salvage::save(dir, index, view, size)?.report(member, incoming)
 }
 
-/// Whether a change in `own` is missing from a `later` state that has not compacted it.
+/// Whether `own` and a `later` state differ in a change that neither has compacted, up to the revision of `own`.
 fn is_contradicted(own: &dyn Snapshot, later: &dyn Snapshot) -> io::Result<bool> {
-    let compacted = compact_revision(later.get(Table::Meta, COMPACT_KEY)?.as_deref());
-    let mut is_contradicted = false;
+    let compacted = |view: &dyn Snapshot| {
+        io::Result::Ok(compact_revision(
+            view.get(Table::Meta, COMPACT_KEY)?.as_deref(),
+        ))
+    };
+    let (ours, theirs) = (compacted(own)?, compacted(later)?);
+    let (mut is_contradicted, mut newest) = (false, 0);
     own.each(Table::Rev, &mut |key, value| {
-        if Rev::from_row_key(key).is_some_and(|(rev, _)| rev.main > compacted) {
+        newest = Rev::from_row_key(key).map_or(newest, |(rev, _)| rev.main);
+        if newest > theirs {
             is_contradicted |= later.get(Table::Rev, key)?.as_deref() != Some(value);
         }
         Ok(())
     })?;
+    // Below its compact revision, the later state still has the changes that nothing has overwritten.
+    let only_ours = ours + 1..=theirs.min(newest);
+    if !only_ours.is_empty() {
+        later.each(Table::Rev, &mut |key, value| {
+            if Rev::from_row_key(key).is_some_and(|(rev, _)| only_ours.contains(&rev.main)) {
+                is_contradicted |= own.get(Table::Rev, key)?.as_deref() != Some(value);
+            }
+            Ok(())
+        })?;
+    }
     Ok(is_contradicted)
 }
 
-fn check_capacity(dir: &Path, backup: &Path) -> io::Result<()> {
-    let is_other_backup = |path: &PathBuf| path.extension() == backup.extension() && path != backup;
+/// Returns the paths of the states that are saved in `dir`.
+pub fn saved_states(dir: &Path) -> io::Result<impl Iterator<Item = PathBuf>> {
     let paths = fs::read_dir(dir)?.flatten().map(|entry| entry.path());
-    match paths.filter(is_other_backup).count() {
+    Ok(paths.filter(|path| path.extension().is_some_and(|it| it == "db")))
+}
+
+fn check_capacity(dir: &Path, backup: &Path) -> io::Result<()> {
+    match saved_states(dir)?.filter(|path| path != backup).count() {
         ..SAVED_MAX => Ok(()),
         saved => Err(io::Error::other(format!(
             "the directory already holds {saved} saved states, so this machine's disk or memory may be failing; review them \
@@ -215,7 +235,7 @@ fn keys_before(view: &dyn Snapshot, end: i64) -> io::Result<BTreeMap<Bytes, Summ
 
 #[cfg(test)]
 mod tests {
-    use baton_proto::etcdserverpb::PutRequest;
+    use baton_proto::etcdserverpb::{CompactionRequest, PutRequest};
     use baton_proto::log::command::Op;
     use baton_proto::log::{BumpRevision, Command};
     use baton_state_machine::State;
@@ -231,6 +251,10 @@ mod tests {
                 "bump" => Op::BumpRevision(BumpRevision {
                     by: 100,
                     mark_compacted: false,
+                }),
+                "compact" => Op::Compact(CompactionRequest {
+                    revision: state.revision(),
+                    physical: false,
                 }),
                 _ => Op::Put(PutRequest {
                     key: key.into(),
@@ -288,5 +312,16 @@ mod tests {
         let save = |index| Salvage::save(dir.path(), index, store(&[]), Size::default()).is_ok();
         assert!((0..SAVED_MAX as u64).all(save));
         assert!(!save(SAVED_MAX as u64));
+    }
+
+    #[test]
+    fn a_compacted_snapshot_contradicts_through_the_keys_that_it_still_has() {
+        let own = store(&[("a", "1")]);
+        let is_contradicted_by =
+            |first| is_contradicted(&*own, &*store(&[first, ("c", "1"), ("compact", "")])).unwrap();
+        assert_eq!(
+            [("a", "1"), ("b", "1")].map(is_contradicted_by),
+            [false, true]
+        );
     }
 }

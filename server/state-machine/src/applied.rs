@@ -134,6 +134,9 @@ pub enum ApplyError {
         "the request was already applied, but its response was too large to keep for deduplication"
     )]
     AnswerTooLong,
+    /// The request is a retry, and the first response is no longer stored.
+    #[error("the request was already applied, but its response is no longer stored")]
+    ResponseEvicted,
 }
 
 /// A side effect of an applied entry, which the rest of the server must carry out.
@@ -159,6 +162,11 @@ pub enum Effect {
     TermBegun,
     /// A lease was revoked and its keys were deleted.
     LeaseRevoked {
+        /// Lease ID.
+        id: i64,
+    },
+    /// The binding of a session was set, changed or removed.
+    SessionBound {
         /// Lease ID.
         id: i64,
     },

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
-use crate::dedup::RetryableRequest;
+use crate::dedup::{DedupRules, RetryableRequest};
 use crate::mutants::{Mutant, planted};
 use crate::revision::NextRevision;
 use crate::txn::{self, Branches};
@@ -66,9 +66,12 @@ impl State {
         };
         self.alarms.uses_reserve = command.uses_reserve;
         self.command_level = command.level;
+        self.dedup_rules = DedupRules::of(command);
         let outcome = self.run(term, command, answering, &mut changes);
         self.alarms.uses_reserve = false;
         self.command_level = 0;
+        self.dedup_rules = DedupRules::default();
+        self.unbind_revoked_tokens(&mut changes);
         if is_awaited && let Err(ApplyError::QuotaExceeded(why)) = &outcome {
             self.quotas.count_rejection(&why.prefix);
         }
@@ -117,6 +120,7 @@ impl State {
             Some(Op::RoleGrantPermission(request)) => auth.grant_permission(request, changes),
             Some(Op::RoleRevokePermission(request)) => auth.revoke_permission(request, changes),
             Some(Op::AssignToken(request)) => auth.assign_token(request, changes),
+            Some(Op::BindSession(request)) => self.bind_session(caller, request, changes),
             Some(Op::DataDiffers(found)) => self.data_differs(found, answering, changes),
             Some(Op::BumpRevision(bump)) => {
                 self.bump_revision(bump.by, 0, answering, changes);

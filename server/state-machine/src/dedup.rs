@@ -1,7 +1,7 @@
 //! Request deduplication: stores the responses to retryable requests, so that a retry on any member takes effect only once.
 //!
-//! A request is identified by an ID that its client chose. All members store the same responses in apply order, and evict the oldest
-//! when the table is full.
+//! A request is identified by its user and an ID that its client chose. All members store the same responses in apply order, and
+//! evict the oldest when the table is full. A retry after that [fails](crate::evicted_requests).
 //!
 //! Some calls compute their write from a read, so a retry would propose a different entry. The entry of such a call therefore
 //! carries the original request and a note, from which, with the entry's response, any member can rebuild the call's first response.
@@ -9,13 +9,18 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use baton_proto::log::stored_answer::Answer;
-use baton_proto::log::{Caller, Command, QueueStepResult, StoredAnswer};
+use baton_proto::log::{Caller, Command, EvictedRequests, QueueStepResult, StoredAnswer};
 use bytes::Bytes;
 use prost::Message;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::evicted_requests::Evicted;
 use crate::{Applied, ApplyError, Remembered, Response, RowChange, rows};
 
-/// Maximum number of stored responses.
+/// First feature level at which each user has its own request IDs, and evicted requests are remembered.
+pub const SCOPED_REQUEST_IDS_LEVEL: u32 = 14;
+
+/// Number of stored responses.
 const RESPONSES_MAX: usize = 100_000;
 /// Maximum size of a stored response, including its request ID. For a larger one, only the fact that it was applied is
 /// stored.
@@ -26,6 +31,29 @@ const CALL_BYTES_MAX: usize = 4096;
 const STEP_BYTES_MAX: usize = 256 << 10;
 /// Maximum total size. Only the responses of calls can reach it.
 const BYTES_MAX: usize = RESPONSES_MAX * RESPONSE_BYTES_MAX;
+/// Number of small responses by which the table may exceed its limits. They are evicted together, into one row.
+const EVICTION_BATCH: usize = 256;
+/// Separates a request ID from the hash of its user. No header value can contain it.
+const SCOPE_SEPARATOR: &[u8] = b"\n";
+
+/// The rules that a command's feature level selects.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum DedupRules {
+    /// All users share the IDs, and an evicted request is forgotten.
+    #[default]
+    Shared,
+    /// See [`SCOPED_REQUEST_IDS_LEVEL`]. `time` is that of the command.
+    Scoped { time: u64 },
+}
+
+impl DedupRules {
+    pub fn of(command: &Command) -> Self {
+        match command.level >= SCOPED_REQUEST_IDS_LEVEL {
+            true => Self::Scoped { time: command.time },
+            false => Self::Shared,
+        }
+    }
+}
 
 /// The stored responses.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,12 +66,19 @@ pub(crate) struct DedupTable {
     first: u64,
     /// Sequence numbers by request ID.
     numbers: BTreeMap<Bytes, u64>,
+    pub evicted: Evicted,
 }
 
 /// A request that carries a retry ID.
 pub(crate) struct RetryableRequest {
     retry_id: Bytes,
+    /// The ID with the hash of its user, or `None` for an anonymous request.
+    scoped_id: Option<Bytes>,
+    /// Hash of the request and its user.
     asked: u32,
+    /// Hash of the request alone.
+    asked_anonymously: u32,
+    rules: DedupRules,
     /// The note, if the request is part of a call.
     note: Option<Bytes>,
 }
@@ -51,7 +86,7 @@ pub(crate) struct RetryableRequest {
 impl RetryableRequest {
     pub fn of(command: &Command) -> Option<Self> {
         let caller = command.caller.as_ref()?;
-        Self::by(caller, || {
+        Self::by(caller, DedupRules::of(command), || {
             let asked = Command {
                 op: command.op.clone(),
                 ..Command::default()
@@ -61,14 +96,21 @@ impl RetryableRequest {
     }
 
     /// `asked` hashes the request. It is not used for calls, which carry their own hash.
-    pub fn by(caller: &Caller, asked: impl FnOnce() -> u32) -> Option<Self> {
+    pub fn by(caller: &Caller, rules: DedupRules, asked: impl FnOnce() -> u32) -> Option<Self> {
         if caller.retry_id.is_empty() {
             return None;
         }
         let call = caller.call.as_ref();
         let asked = call.map_or_else(asked, |call| call.asked);
+        let scoped_id = (!caller.user.is_empty()).then(|| {
+            let user = xxh3_64(caller.user.as_bytes()).to_be_bytes();
+            [&caller.retry_id, SCOPE_SEPARATOR, &user].concat().into()
+        });
         Some(Self {
             retry_id: caller.retry_id.clone(),
+            scoped_id,
+            asked_anonymously: asked,
+            rules,
             asked: crc32c::crc32c_append(asked, caller.user.as_bytes()),
             note: call.map(|call| call.note.clone()),
         })
@@ -82,16 +124,41 @@ impl DedupTable {
         StoredAnswer::decode(self.kept.get(place)?.clone()).ok()
     }
 
-    pub fn contains(&self, retry_id: &Bytes) -> bool {
-        self.numbers.contains_key(retry_id)
+    /// Returns the record of the earlier request that used this request's ID.
+    ///
+    /// The feature level may rise between two attempts, and authentication may be enabled or disabled, so the first attempt may be
+    /// stored under either form of the ID.
+    fn earlier(&self, request: &RetryableRequest) -> Result<Option<StoredAnswer>, ApplyError> {
+        let id = &request.retry_id;
+        let stored = match &request.scoped_id {
+            Some(scoped) => self.stored(scoped).or_else(|| {
+                let own = [request.asked, request.asked_anonymously];
+                self.stored(id)
+                    .filter(|it| request.rules == DedupRules::Shared || own.contains(&it.asked))
+            }),
+            None => self.stored(id).or_else(|| {
+                let prefix = Bytes::from([id, SCOPE_SEPARATOR].concat());
+                let (next, _) = self.numbers.range(prefix.clone()..).next()?;
+                self.stored(next.starts_with(&prefix).then_some(next)?)
+            }),
+        };
+        let is_evicted = |id: &Bytes| self.evicted.contains(fingerprint(id, request.asked));
+        if stored.is_none() && request.scoped_id.iter().chain([id]).any(is_evicted) {
+            return Err(ApplyError::ResponseEvicted);
+        }
+        Ok(stored)
+    }
+
+    pub fn contains(&self, request: &RetryableRequest) -> bool {
+        !matches!(self.earlier(request), Ok(None))
     }
 
     /// Returns the stored result of a call, if the call took effect.
     pub fn recall(&self, caller: &Caller) -> Result<Option<Remembered>, ApplyError> {
-        let Some(call) = RetryableRequest::by(caller, || 0) else {
+        let Some(call) = RetryableRequest::by(caller, DedupRules::Scoped { time: 0 }, || 0) else {
             return Ok(None);
         };
-        let Some(stored) = self.stored(&call.retry_id) else {
+        let Some(stored) = self.earlier(&call)? else {
             return Ok(None);
         };
         if stored.asked != call.asked || call.note.is_none() {
@@ -107,16 +174,17 @@ impl DedupTable {
     /// Returns the stored result of a request, if the request took effect. A retry that is part of a call counts as a
     /// different request: its proposer must [recall](Self::recall) the first result.
     pub fn find(&self, request: &RetryableRequest) -> Option<Applied> {
-        let stored = self.stored(&request.retry_id)?;
-        let outcome = match stored.answer {
+        let stored = self.earlier(request).transpose()?;
+        let revision = stored.as_ref().map_or(0, |stored| stored.revision);
+        let outcome = stored.and_then(|stored| match stored.answer {
             _ if stored.asked != request.asked || request.note.is_some() => {
                 Err(ApplyError::RetryDiffers)
             }
             None => Err(ApplyError::AnswerTooLong),
             Some(answer) => Ok(response(answer)),
-        };
+        });
         Some(Applied {
-            revision: stored.revision,
+            revision,
             outcome,
             events: Vec::new(),
             effects: Vec::new(),
@@ -166,11 +234,14 @@ impl DedupTable {
         if stored.encoded_len() > bytes_max {
             stored.note = None;
         }
+        if let (DedupRules::Scoped { .. }, Some(id)) = (request.rules, request.scoped_id) {
+            stored.retry_id = id;
+        }
         let stored = Bytes::from(stored.encode_to_vec());
         let number = self.first + self.kept.len() as u64;
         let mut rows = vec![rows::answer(number, Some(stored.clone()))];
         self.insert_encoded(number, stored);
-        rows.extend(self.forget(RESPONSES_MAX));
+        rows.extend(self.forget(RESPONSES_MAX, request.rules));
         rows
     }
 
@@ -190,18 +261,28 @@ impl DedupTable {
         is_new && is_next
     }
 
-    /// Evicts the oldest responses until at most `most` remain and they fit the size limit. Returns the row deletions.
-    fn forget(&mut self, most: usize) -> Vec<RowChange> {
-        let mut rows = Vec::new();
+    /// Evicts the oldest responses until at most `most` remain and they fit the size limit. Returns the changed rows.
+    fn forget(&mut self, most: usize, rules: DedupRules) -> Vec<RowChange> {
+        let (mut rows, mut fingerprints) = (Vec::new(), Vec::new());
+        let has_batch = self.kept.len() >= most + EVICTION_BATCH
+            || self.bytes >= BYTES_MAX + EVICTION_BATCH * RESPONSE_BYTES_MAX;
+        if rules != DedupRules::Shared && !has_batch {
+            return rows;
+        }
         while (self.kept.len() > most || self.bytes > BYTES_MAX)
             && let Some(stored) = self.kept.pop_front()
         {
             self.bytes -= stored.len();
             if let Ok(answer) = StoredAnswer::decode(stored) {
                 self.numbers.remove(&answer.retry_id);
+                fingerprints.push(fingerprint(&answer.retry_id, answer.asked));
             }
             rows.push(rows::answer(self.first, None));
             self.first += 1;
+        }
+        if let DedupRules::Scoped { time } = rules {
+            self.evicted
+                .add(EvictedRequests { time, fingerprints }, &mut rows);
         }
         rows
     }
@@ -209,6 +290,10 @@ impl DedupTable {
     pub fn responses(&self) -> impl Iterator<Item = &Bytes> {
         self.kept.iter()
     }
+}
+
+fn fingerprint(id: &[u8], asked: u32) -> u64 {
+    xxh3_64_with_seed(id, asked.into())
 }
 
 fn response(answer: Answer) -> Response {
@@ -235,7 +320,10 @@ mod tests {
     fn the_oldest_responses_are_evicted_first() {
         let named = |name: &'static str| RetryableRequest {
             retry_id: name.into(),
+            scoped_id: None,
             asked: 0,
+            asked_anonymously: 0,
+            rules: DedupRules::Shared,
             note: None,
         };
         let mut answers = DedupTable::default();
@@ -243,7 +331,7 @@ mod tests {
         for (revision, name) in (1..).zip(["a", "b", "c"]) {
             let answer = Response::Put(Default::default());
             let mut changed = answers.keep(named(name), revision, &answer);
-            changed.extend(answers.forget(2));
+            changed.extend(answers.forget(2, DedupRules::Shared));
             for row in changed {
                 match row.value {
                     Some(value) => rows.insert(row.key, value),

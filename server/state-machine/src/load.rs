@@ -2,7 +2,8 @@
 
 use baton_proto::authpb::{Role, User};
 use baton_proto::log::{
-    QuotaLimits, QuotaSubject, StoredAuth, StoredHold, StoredLease, StoredMember,
+    EvictedRequests, QuotaLimits, QuotaSubject, SessionBinding, StoredAuth, StoredHold,
+    StoredLease, StoredMember,
 };
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
@@ -181,6 +182,16 @@ impl State {
                     "the deduplication record is invalid or out of sequence",
                 ));
             }
+        } else if let Some(number) = key.strip_prefix(rows::EVICTED) {
+            let number = rows::number_of(number).ok_or_else(|| malformed("invalid number"))?;
+            let batch = EvictedRequests::decode(value)
+                .map_err(|_| malformed("invalid deduplication record"))?;
+            self.answers.evicted.restore(number, batch);
+        } else if let Some(lease) = key.strip_prefix(rows::AUTH_SESSION) {
+            let lease = rows::number_of(lease).ok_or_else(|| malformed("invalid lease ID"))?;
+            let binding =
+                SessionBinding::decode(value).map_err(|_| malformed("invalid session binding"))?;
+            self.session_bindings.insert(lease.cast_signed(), binding);
         } else if key == rows::HISTORY {
             let count = value[..]
                 .try_into()

@@ -183,6 +183,7 @@ impl State {
         let Some(lease) = self.leases.revoke(id) else {
             return false;
         };
+        self.unbind_session(id, changes);
         changes.rows.push(rows::removed_lease(id));
         changes.effects.push(Effect::LeaseRevoked { id });
         let mut next = NextRevision::begin(self, changes);

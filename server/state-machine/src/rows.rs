@@ -7,8 +7,10 @@
 //! | Meta | `answer/` number (8 bytes) | `log.StoredAnswer` |
 //! | Meta | `auth` | `log.StoredAuth` |
 //! | Meta | `auth/role/` name | `authpb.Role` |
+//! | Meta | `auth/session/` lease id (8 bytes) | `log.SessionBinding` |
 //! | Meta | `auth/user/` name | `authpb.User` |
 //! | Meta | `compact` | compact revision (8 bytes) |
+//! | Meta | `evicted/` number (8 bytes) | `log.EvictedRequests` |
 //! | Meta | `guard/` prefix | the name of its lock |
 //! | Meta | `history` | how many holds are remembered (4 bytes) |
 //! | Meta | `hold/` number (8 bytes) | `log.StoredHold` |
@@ -23,7 +25,10 @@
 
 use baton_proto::authpb::{Permission, Role, User};
 use baton_proto::etcdserverpb as pb;
-use baton_proto::log::{QuotaSubject, StoredAuth, StoredHold, StoredLease, StoredMember};
+use baton_proto::log::{
+    EvictedRequests, QuotaSubject, SessionBinding, StoredAuth, StoredHold, StoredLease,
+    StoredMember,
+};
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
@@ -39,9 +44,11 @@ pub(crate) const ALARM: &[u8] = b"alarm/";
 pub(crate) const ANSWER: &[u8] = b"answer/";
 pub(crate) const AUTH: &[u8] = b"auth";
 pub(crate) const AUTH_ROLE: &[u8] = b"auth/role/";
+pub(crate) const AUTH_SESSION: &[u8] = b"auth/session/";
 pub(crate) const AUTH_USER: &[u8] = b"auth/user/";
 /// Key of the row in [`Table::Meta`] that holds the compact revision.
 pub const COMPACT: &[u8] = b"compact";
+pub(crate) const EVICTED: &[u8] = b"evicted/";
 pub(crate) const GUARD: &[u8] = b"guard/";
 pub(crate) const HISTORY: &[u8] = b"history";
 pub(crate) const HOLD: &[u8] = b"hold/";
@@ -186,6 +193,15 @@ fn meta(prefix: &[u8], number: u64, value: Option<Bytes>) -> RowChange {
 
 pub(crate) fn answer(number: u64, value: Option<Bytes>) -> RowChange {
     meta(ANSWER, number, value)
+}
+
+pub(crate) fn evicted(number: u64, batch: Option<&EvictedRequests>) -> RowChange {
+    meta(EVICTED, number, batch.map(|it| it.encode_to_vec().into()))
+}
+
+pub(crate) fn session_binding(lease: i64, binding: Option<&SessionBinding>) -> RowChange {
+    let value = binding.map(|it| it.encode_to_vec().into());
+    meta(AUTH_SESSION, lease.cast_unsigned(), value)
 }
 
 pub(crate) fn hold(number: u64, hold: Option<&StoredHold>) -> RowChange {

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::{AlarmType, Member, PutRequest};
-use baton_proto::log::{Caller, StoredHold};
+use baton_proto::log::{Caller, SessionBinding, StoredHold};
 use bytes::Bytes;
 
 use crate::alarm::Alarms;
 use crate::auth::Auth;
-use crate::dedup::DedupTable;
+use crate::dedup::{DedupRules, DedupTable};
 use crate::guards::Guards;
 use crate::holds::Holds;
 use crate::index::{Index, Size};
@@ -30,6 +30,7 @@ pub struct State {
     pub(crate) alarms: Alarms,
     pub(crate) members: Members,
     pub(crate) auth: Auth,
+    pub(crate) session_bindings: BTreeMap<i64, SessionBinding>,
     pub(crate) guards: Guards,
     pub(crate) quotas: Quotas,
     pub(crate) holds: Holds,
@@ -38,6 +39,8 @@ pub struct State {
     pub(crate) queue_cursors: Cursors,
     /// Feature level of the command that is running, and 0 between commands.
     pub(crate) command_level: u32,
+    /// Deduplication rules of the command that is running, and the default between commands.
+    pub(crate) dedup_rules: DedupRules,
 }
 
 impl Default for State {
@@ -57,6 +60,7 @@ impl State {
             alarms: Alarms::default(),
             members: Members::default(),
             auth: Auth::default(),
+            session_bindings: BTreeMap::new(),
             guards: Guards::default(),
             quotas: Quotas::default(),
             holds: Holds::default(),
@@ -64,13 +68,14 @@ impl State {
             v2: v2::Tree::default(),
             queue_cursors: Cursors::default(),
             command_level: 0,
+            dedup_rules: DedupRules::default(),
         }
     }
 
     /// Returns the stored result of the call with the caller's retry ID, if the call took effect.
     ///
     /// # Errors
-    /// A different request used the same ID, or the response was too large to store.
+    /// A different request used the same ID, or the response is not stored.
     pub fn recall(&self, caller: &Caller) -> Result<Option<Remembered>, ApplyError> {
         self.answers.recall(caller)
     }

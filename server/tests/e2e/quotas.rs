@@ -116,3 +116,18 @@ async fn a_rate_limit_spares_renewals_releases_and_other_users() {
         json!([{"prefix": "k/", "max_keys": "9"}])
     );
 }
+
+#[tokio::test]
+async fn a_deduplication_key_counts_toward_the_byte_quota() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    ok(
+        member,
+        "",
+        "/v1/quota/set",
+        json!({"queue": "mail", "max_bytes": 1000}),
+    )
+    .await;
+    let push = json!({"queue": "mail", "key": "k".repeat(2000)});
+    assert_eq!(call(member, "", "/v1/queue/push", push).await.0, 429);
+}

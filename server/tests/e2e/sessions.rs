@@ -6,6 +6,7 @@ mod limits;
 mod numbered_writers;
 mod permissions;
 mod shards;
+mod tokens;
 
 use baton_proto::log::HoldRecord;
 use baton_proto::v1 as pb;

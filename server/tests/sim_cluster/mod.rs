@@ -123,6 +123,14 @@ impl Cluster {
         members.get_mut(&id).expect("a member").node = Some(node);
     }
 
+    /// Has all members publish their attributes.
+    pub async fn publish_all(&self) {
+        let leader = self.leader();
+        for id in std::iter::once(leader).chain(1..=MEMBERS) {
+            self.publish(&self.options(id, 1)).await;
+        }
+    }
+
     /// Simulates a power loss on one member.
     pub async fn crash(&self, id: u64) {
         self.compare_hashes();
@@ -242,9 +250,9 @@ pub fn with_simulated_clock<F: Future>(
     seed: u64,
     scenario: impl FnOnce(Arc<Cluster>) -> F,
 ) -> F::Output {
+    let millis = Arc::<AtomicU64>::default();
+    clock::simulate(Arc::clone(&millis));
     with_cluster(seed, |cluster| {
-        let millis = Arc::<AtomicU64>::default();
-        clock::simulate(Arc::clone(&millis));
         tokio::spawn(async move {
             loop {
                 sleep(Duration::from_millis(1)).await;

@@ -269,3 +269,28 @@ fn concurrent_tries_each_claim_a_job_if_there_are_enough() {
         join_all(calls).await;
     });
 }
+
+#[test]
+fn a_holder_resumes_elsewhere_when_its_member_goes_out_of_service() {
+    with_simulated_clock(1, |cluster| async move {
+        let [_, follower, healthy] = crate::health::under_load(&cluster).await;
+        let mut call = Call::open(&serve(&cluster, follower), lock()).await;
+        let fencing_token = call.held().await.unwrap();
+        let session = call.next().await.unwrap().session;
+        cluster.disks(follower).hang(true);
+        while call.next().await.is_ok() {}
+        sleep(TTL / 4).await;
+        let resume = HoldRequest {
+            session,
+            fencing_token,
+            ..lock()
+        };
+        let mut call = Call::open(&serve(&cluster, healthy), resume).await;
+        assert_eq!(call.held().await.unwrap(), fencing_token);
+        cluster.disks(follower).hang(false);
+        assert!(
+            timeout(5 * TTL, call.held()).await.is_err(),
+            "the hold lasts"
+        );
+    });
+}

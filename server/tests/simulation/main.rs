@@ -2,10 +2,12 @@
 
 mod costs;
 mod feature_levels;
+mod health;
 mod holds;
 mod key_memory;
 mod leadership;
 mod leases;
+mod lost_data;
 mod schedules;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;

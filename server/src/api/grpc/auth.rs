@@ -12,7 +12,6 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
 use crate::rpc::write::Write;
-use crate::telemetry::logging::since_epoch;
 
 /// Maximum number of characters logged of an unknown user name.
 const LOGGED_NAME_MAX: usize = 100;
@@ -92,7 +91,7 @@ impl Auth {
             }
             if let Tokens::Jwt(jwt) = &auth.tokens {
                 // If the auth revision has advanced meanwhile, the token is rejected on use.
-                let token = jwt.sign(&name, auth_revision, since_epoch());
+                let token = jwt.sign(&name, auth_revision, core.clock().now());
                 return token.ok_or(RpcError::VerifyOnly);
             }
             let token = UnindexedToken::draw();

@@ -6,21 +6,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use baton_proto::log::Caller;
-use http::{HeaderMap, Request, Response, request};
+use http::{Request, Response, request};
 use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
 use super::routes::{ResponseFuture, Routes};
 use crate::auth::{
-    Auth, ClientCertificate, Jwt, Requirement, SimpleTokens, Tokens, requirement_of,
+    Auth, ClientCertificate, Jwt, PresentedToken, Requirement, SimpleTokens, Tokens,
+    accepts_expired_token, requirement_of,
 };
 use crate::core::Core;
 use crate::rpc::{self, error::RpcError};
-use crate::telemetry::logging::since_epoch;
 
-/// Headers that carry the auth token. Clients use both.
-const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
 /// Maximum wait for this member to apply a token that another member has just issued.
 const TOKEN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -48,7 +46,10 @@ impl Authenticator {
         if !self.auth.is_enabled() {
             return Ok(Caller::default());
         }
-        let caller = self.identify(&request.headers, None).await?;
+        let mut token = PresentedToken::of(&request.headers);
+        let caller = self
+            .identify(request.uri.path(), token.as_mut(), None)
+            .await?;
         self.check(&caller, Requirement::Root)?;
         Ok(caller)
     }
@@ -68,15 +69,23 @@ impl Authenticator {
     }
 
     /// Identifies the caller and checks the RPC's requirement. Key permissions are checked later.
-    async fn authorize(&self, request: &request::Parts) -> Result<Caller, RpcError> {
+    async fn authorize(&self, request: &mut request::Parts) -> Result<Caller, RpcError> {
         let requirement = requirement_of(request.uri.path());
         if requirement == Requirement::Anonymous {
             return Ok(Caller::default());
         }
+        let mut token = PresentedToken::of(&request.headers);
         let caller = self
-            .identify(&request.headers, certificate_user(request))
+            .identify(
+                request.uri.path(),
+                token.as_mut(),
+                certificate_user(request),
+            )
             .await?;
         self.check(&caller, requirement)?;
+        if let Some(token) = token {
+            request.extensions.insert(token);
+        }
         Ok(caller)
     }
 
@@ -90,16 +99,17 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Returns the user of the token in `headers`, or else `certificate_user`.
+    /// Returns the user of `token`, or else `certificate_user`.
     async fn identify(
         &self,
-        headers: &HeaderMap,
+        path: &str,
+        token: Option<&mut PresentedToken>,
         certificate_user: Option<String>,
     ) -> Result<Caller, RpcError> {
         // Read before the token is checked, so that a concurrent password change shows as a later revision.
         let auth_revision = *self.auth.revision().borrow();
-        let user = match token(headers) {
-            Some(token) => self.user_of(token).await?,
+        let user = match token {
+            Some(token) => self.user_of(path, token).await?,
             None => certificate_user.unwrap_or_default(),
         };
         Ok(Caller {
@@ -109,12 +119,24 @@ impl Authenticator {
         })
     }
 
-    /// Returns the user that a token belongs to.
-    async fn user_of(&self, token: &str) -> Result<String, RpcError> {
-        match &self.auth.tokens {
-            Tokens::Simple(tokens) => self.user_of_simple(tokens, token).await,
-            Tokens::Jwt(jwt) => self.user_of_jwt(jwt, token).await,
-        }
+    /// Returns the user that a token belongs to, if the token is valid for the RPC at `path`.
+    async fn user_of(&self, path: &str, token: &mut PresentedToken) -> Result<String, RpcError> {
+        let user = match &self.auth.tokens {
+            Tokens::Simple(tokens) => self.user_of_simple(tokens, token.as_str()).await,
+            Tokens::Jwt(jwt) => self.user_of_jwt(jwt, token.as_str()).await,
+        };
+        user.or_else(|refusal| self.user_of_session(path, token).ok_or(refusal))
+    }
+
+    /// Returns the user of a token that is bound to a live session, and records whether the token has expired.
+    fn user_of_session(&self, path: &str, token: &mut PresentedToken) -> Option<String> {
+        let (user, session_ttl) = self.core.lease_view().session_of_token(&token.hash())?;
+        token.is_expired = match &self.auth.tokens {
+            // The session is alive, so its token was used within the session's TTL, if only on another member.
+            Tokens::Simple(tokens) => session_ttl > tokens.ttl(),
+            Tokens::Jwt(_) => true,
+        };
+        (!token.is_expired || accepts_expired_token(path)).then_some(user)
     }
 
     async fn user_of_simple(&self, tokens: &SimpleTokens, token: &str) -> Result<String, RpcError> {
@@ -131,7 +153,7 @@ impl Authenticator {
     }
 
     async fn user_of_jwt(&self, jwt: &Jwt, token: &str) -> Result<String, RpcError> {
-        let claims = jwt.verify(token, since_epoch());
+        let claims = jwt.verify(token, self.core.clock().now());
         let claims = claims.ok_or(RpcError::InvalidAuthToken)?;
         let revision = || self.core.lease_view().auth().revision();
         if claims.revision > revision() {
@@ -151,12 +173,6 @@ fn certificate_user(request: &request::Parts) -> Option<String> {
     let certificate = request.extensions.get::<ClientCertificate>()?;
     let is_proxied = request.headers.contains_key("grpcgateway-accept");
     (!is_proxied).then(|| certificate.common_name.clone())
-}
-
-fn token(headers: &HeaderMap) -> Option<&str> {
-    let found = TOKEN_HEADERS.iter().find_map(|name| headers.get(*name))?;
-    let token = found.to_str().unwrap_or_default();
-    Some(token.strip_prefix("Bearer ").unwrap_or(token))
 }
 
 /// gRPC services behind authentication.
@@ -189,6 +205,11 @@ impl AuthInterceptor {
     /// Authorizes a call and passes it to its service.
     pub fn dispatch(&self, request: Request<Body>) -> ResponseFuture {
         let authenticator = self.authenticator.as_ref();
+        if authenticator.is_some_and(|it| it.core.is_out_of_service())
+            && let Some(refusal) = rpc::metadata::out_of_service_refusal(request.uri().path())
+        {
+            return Box::pin(std::future::ready(Ok(Status::from(refusal).into_http())));
+        }
         let Some(authenticator) =
             authenticator.filter(|authenticator| authenticator.auth.is_enabled())
         else {
@@ -197,7 +218,7 @@ impl AuthInterceptor {
         let (authenticator, routes) = (authenticator.clone(), Arc::clone(&self.routes));
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
-            match authenticator.authorize(&parts).await {
+            match authenticator.authorize(&mut parts).await {
                 Ok(caller) => parts.extensions.insert(caller),
                 Err(refusal) => return Ok(Status::from(refusal).into_http()),
             };

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 use super::capabilities;
 use crate::base::ack_timeout::AckTimeout;
 use crate::base::core_thread::pausable;
+use crate::coordination::client_session::binding;
 use crate::coordination::hold::Hold;
 use crate::coordination::job_queue::{Queue, manage, poll, visibility};
 use crate::coordination::{
@@ -112,7 +113,8 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::OpenSessionRequest>,
     ) -> Result<Response<pb::OpenSessionResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
-        let call = client_session::open(&self.coordinator, &caller, request.into_inner());
+        let token = binding::token_hash(&request);
+        let call = client_session::open(&self.coordinator, &caller, token, request.into_inner());
         Ok(Response::new(call.await?))
     }
 
@@ -121,7 +123,9 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::RenewSessionRequest>,
     ) -> Result<Response<pb::RenewSessionResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
-        let call = client_session::renew(&self.coordinator, &caller, request.into_inner());
+        binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
+        let token = binding::token_hash(&request);
+        let call = client_session::renew(&self.coordinator, &caller, token, request.into_inner());
         Ok(Response::new(call.await?))
     }
 
@@ -130,6 +134,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::CloseSessionRequest>,
     ) -> Result<Response<pb::CloseSessionResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
+        binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
         let call = client_session::close(&self.coordinator, &caller, request.into_inner());
         Ok(Response::new(call.await?))
     }
@@ -148,6 +153,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ReleaseHoldRequest>,
     ) -> Result<Response<pb::ReleaseHoldResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
+        binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
         let call = client_session::release(&self.coordinator, &caller, request.into_inner());
         Ok(Response::new(call.await?))
     }
@@ -161,6 +167,7 @@ impl pb::baton_server::Baton for Baton {
         // A member that is cut off would never report a grant.
         metadata::require_leader(request.metadata_mut());
         let (coordinator, caller, end) = self.streaming(&request)?;
+        binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
         Ok(spawn_stream!(end, |responses| client_session::watch(
             &coordinator,
             &caller,

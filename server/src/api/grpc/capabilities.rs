@@ -40,6 +40,7 @@ pub(super) fn of(rpc: &Context) -> pb::Capabilities {
         paths: paths.map(str::to_owned).collect(),
         min_ttl_ms: u32::try_from(rpc.limits.min_hold_ttl.as_millis()).unwrap_or(u32::MAX),
         max_request_bytes: rpc.limits.max_request_bytes as u64,
+        cluster_incarnation: rpc.core.incarnation().id,
     }
 }
 

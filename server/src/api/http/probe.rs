@@ -31,6 +31,11 @@ impl Probe {
             linearizable_read: Box::new(move || {
                 let core = linearizable.clone();
                 Box::pin(async move {
+                    // Reads need no disk, so they alone would not show a stall.
+                    let problem = core.health_report().problem;
+                    if !problem.is_empty() {
+                        return Err(format!("this member {problem}"));
+                    }
                     let read = core.read_barrier().await;
                     read.map_err(|error| format!("etcdserver: {error}"))
                 })

@@ -496,7 +496,7 @@ impl V2 {
             action: V2Action::Set.into(),
             key: [USERS, b"/enabled"].concat().into(),
             value: is_enabled.to_string().into(),
-            time: now(),
+            time: now(&self.core),
             ..V2Change::default()
         };
         self.change(caller, change).await.map_err(write_error)?;
@@ -520,7 +520,7 @@ impl V2 {
             key,
             value: serde_json::to_vec(content).unwrap_or_default().into(),
             prev_index: index,
-            time: now(),
+            time: now(&self.core),
             ..V2Change::default()
         };
         let written = self.change(caller, change).await;
@@ -536,7 +536,7 @@ impl V2 {
         let change = V2Change {
             action: V2Action::Delete.into(),
             key,
-            time: now(),
+            time: now(&self.core),
             ..V2Change::default()
         };
         match self.change(caller, change).await {

@@ -131,7 +131,7 @@ impl V2 {
         };
         let query = request.uri.query().unwrap_or_default();
         let form = Form::read(&body, query.as_bytes())?;
-        let asked = Request::read(&request.method, key.clone(), &form, now())?;
+        let asked = Request::read(&request.method, key.clone(), &form, now(&self.core))?;
         let mut users = self.auth.revision();
         let caller = self.caller(request).await;
         let unauthorized = || request_error(error::UNAUTHORIZED, "Insufficient credentials");
@@ -152,7 +152,7 @@ impl V2 {
                 let listed = self.list(key, is_recursive).await;
                 self.counts.add(V2Action::Get, listed.is_ok());
                 let (nodes, index) = listed?;
-                let text = json::listing(&nodes, now());
+                let text = json::listing(&nodes, now(&self.core));
                 Ok(self.with_headers(StatusCode::OK, index, full_response(text)))
             }
             Request::Watch {

@@ -152,9 +152,9 @@ fn key_of(path: &[u8]) -> Bytes {
     Bytes::copy_from_slice(path.strip_suffix(b"/").unwrap_or(path))
 }
 
-/// Returns the wall-clock time used for TTLs, in nanoseconds since the Unix epoch.
-fn now() -> u64 {
-    nanos(since_epoch())
+/// Returns the cluster time used for TTLs, in nanoseconds since the Unix epoch.
+fn now(core: &Core) -> u64 {
+    nanos(core.clock().now())
 }
 
 fn nanos(time: Duration) -> u64 {
@@ -170,7 +170,7 @@ pub async fn expire(core: Core, watchers: Arc<Watchers>) {
             watchers.changed().await;
             continue;
         };
-        let time = now();
+        let time = now(&core);
         if core.is_leader() && next <= time {
             // A failed proposal is retried at the next check.
             let _ = core.propose(INTERNAL_CALLER, V2Expire { time }).await;

@@ -16,6 +16,7 @@
 //!
 //! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
 
+mod bindings;
 mod unapplied;
 mod view;
 

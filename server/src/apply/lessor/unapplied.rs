@@ -82,6 +82,7 @@ impl Unapplied {
             | Op::QueueStep(_)
             | Op::Compact(_)
             | Op::AssignToken(_)
+            | Op::BindSession(_)
             | Op::BeginStateHash(_)
             | Op::V2Change(_)
             | Op::V2Expire(_) => {}

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use baton_proto::log::Caller;
+use baton_proto::log::{Caller, SessionBinding};
 use baton_state_machine::{Access, ApplyError, Auth, Effect, RevisionEvents, State};
 use bytes::Bytes;
 use parking_lot::RwLock;
+
+use super::bindings::Bindings;
 
 /// Number of keys authorized per acquisition of the lock.
 const STEP_KEYS: usize = 256;
@@ -21,6 +23,7 @@ const STEP_KEYS: usize = 256;
 pub struct LeaseView {
     auth: RwLock<Arc<Auth>>,
     leases: RwLock<BTreeMap<i64, Lease>>,
+    bindings: RwLock<Bindings>,
     has_alarms: AtomicBool,
 }
 
@@ -49,6 +52,7 @@ impl LeaseView {
         Self {
             auth: RwLock::new(Arc::new(state.auth().clone())),
             leases: RwLock::new(copy_leases(state)),
+            bindings: RwLock::new(Bindings::of(state)),
             has_alarms: AtomicBool::new(!state.alarms().is_empty()),
         }
     }
@@ -58,6 +62,8 @@ impl LeaseView {
         self.copy_alarms(state);
         let leases = copy_leases(state);
         let _replaced = std::mem::replace(&mut *self.leases.write(), leases);
+        let bindings = Bindings::of(state);
+        let _replaced = std::mem::replace(&mut *self.bindings.write(), bindings);
         *self.auth.write() = Arc::new(state.auth().clone());
     }
 
@@ -73,6 +79,9 @@ impl LeaseView {
             *self.auth.write() = auth;
         }
         for effect in effects {
+            if let Effect::SessionBound { id } = *effect {
+                self.bindings.write().copy(state, id);
+            }
             // Dropped outside the lock: a lease may have many keys.
             let _removed = match *effect {
                 Effect::LeaseGranted { id, ttl } => {
@@ -131,6 +140,18 @@ impl LeaseView {
     /// Returns the TTL that a lease was granted, or `None` if the lease does not exist.
     pub fn ttl(&self, id: i64) -> Option<Duration> {
         self.leases.read().get(&id).map(|lease| lease.ttl)
+    }
+
+    /// Returns the user and the token to which a session is bound.
+    pub fn binding(&self, id: i64) -> Option<SessionBinding> {
+        self.bindings.read().get(id).cloned()
+    }
+
+    /// Returns the user and the TTL of a live session to which a token is bound.
+    pub fn session_of_token(&self, token_hash: &Bytes) -> Option<(String, Duration)> {
+        let bindings = self.bindings.read();
+        let id = bindings.lease_of(token_hash)?;
+        Some((bindings.get(id)?.user.clone(), self.ttl(id)?))
     }
 
     /// Passes `read` the ids and TTLs of up to `limit` leases, in order, starting at the id `from`. No lease is removed from the view

@@ -4,16 +4,18 @@
 //! ends a hold on its own, not even after a failed call: a concurrent retry may already have told the client that it holds.
 
 mod acquire;
+pub(crate) mod binding;
 mod release;
 mod status;
 mod watch;
 
 use baton_proto::etcdserverpb::LeaseRevokeRequest;
-use baton_proto::log::Caller;
+use baton_proto::log::{BindSession, Caller};
 use baton_proto::v1 as pb;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX};
 use baton_state_machine::Access;
+use bytes::Bytes;
 
 use super::Coordinator;
 use super::session::{Session, millis, safe_after_renewal};
@@ -30,6 +32,7 @@ pub(crate) use watch::watch;
 pub(crate) async fn open(
     coordinator: &Coordinator,
     caller: &Caller,
+    token_hash: Bytes,
     request: pb::OpenSessionRequest,
 ) -> Result<pb::OpenSessionResponse, RpcError> {
     if request.label.len() > LABEL_BYTES_MAX {
@@ -52,7 +55,13 @@ pub(crate) async fn open(
     let written = coordinator
         .rpc
         .write_planned(caller, txn, Priority::Acquire, cost);
-    if let Err(error) = written.await {
+    let bind = BindSession {
+        lease: session.lease,
+        token_hash,
+        opens: true,
+    };
+    let (written, bound) = tokio::join!(written, binding::bind(coordinator, caller, bind));
+    if let Err(error) = written.and(bound) {
         coordinator.wait_queues.end_session(session.lease);
         return Err(match error {
             RpcError::PermissionDenied => RpcError::SessionDenied,
@@ -70,6 +79,7 @@ pub(crate) async fn open(
 pub(crate) async fn renew(
     coordinator: &Coordinator,
     caller: &Caller,
+    token_hash: Bytes,
     request: pb::RenewSessionRequest,
 ) -> Result<pb::RenewSessionResponse, RpcError> {
     let (rpc, lease) = (&coordinator.rpc, check_session(request.session)?);
@@ -77,6 +87,7 @@ pub(crate) async fn renew(
     if !planted(Mutant::RenewalSkipped) && rpc.renew_in_batch(lease).await? == 0 {
         return Err(RpcError::LeaseNotFound);
     }
+    binding::refresh(coordinator, caller, lease, token_hash);
     Ok(pb::RenewSessionResponse {
         safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
     })

@@ -224,6 +224,14 @@ impl Hold {
     pub(crate) async fn serve(self, responses: Responses, end: impl Future<Output = RpcError>) {
         // If the channel is full, the client has unread responses anyway.
         let renewed = || drop(responses.try_send(Ok(self.response(None))));
+        let end = async {
+            let error = end.await;
+            if let (RpcError::OutOfService, Some(keys)) = (&error, self.held_keys.get()) {
+                // The holder did not release, and can resume on another member.
+                pausable(async { self.retain(keys) }).await;
+            }
+            error
+        };
         // Whatever reads the state is `pausable`, so that it never blocks the renewals.
         let ended = tokio::select! {
             biased;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::AlarmType;
 use baton_proto::log::Caller;
-use baton_proto::peer::{MembersRequest, call};
+use baton_proto::peer::HealthReport;
 use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
 use futures_util::future::join_all;
@@ -15,6 +15,8 @@ use super::problems::{self, schedule_resource};
 use super::resource;
 use super::survey::Survey;
 use super::viewer::Viewer;
+use crate::base::cluster_clock::SKEW_MAX_MS;
+use crate::base::incarnation::Incarnation;
 use crate::config::{BATON_VERSION, ETCD_VERSION};
 use crate::coordination::Coordinator;
 use crate::core::Core;
@@ -35,7 +37,7 @@ pub(crate) async fn get(
     request: pb::GetOverviewRequest,
 ) -> Result<pb::Overview, RpcError> {
     let core = coordinator.core();
-    let (barrier, members) =
+    let (barrier, (members, reports)) =
         tokio::join!(timeout(PROBE_TIMEOUT, core.read_barrier()), members(core));
     let viewer = Viewer::local(coordinator, caller).await?;
     let survey = coordinator.survey().await?;
@@ -51,7 +53,7 @@ pub(crate) async fn get(
         ..pb::Overview::default()
     };
     let mut found = survey.problems_by(request.into(), |it| viewer.authorize(it).is_ok());
-    found.extend(cluster_problems(core, &overview));
+    found.extend(cluster_problems(core, &overview, &reports));
     let mut found = viewer
         .visible(found, |it| it.resource.clone().unwrap_or_default())
         .await;
@@ -72,7 +74,8 @@ pub(crate) async fn get(
     Ok(overview)
 }
 
-async fn members(core: &Core) -> Vec<pb::ClusterMember> {
+/// Returns the members, and the reports of those that are reachable.
+async fn members(core: &Core) -> (Vec<pb::ClusterMember>, Vec<(u64, HealthReport)>) {
     let mut members: Vec<_> = {
         let state = core.state().read();
         let members = state.members().iter();
@@ -82,32 +85,69 @@ async fn members(core: &Core) -> Vec<pb::ClusterMember> {
             client_urls: member.client_ur_ls.clone(),
             learner: member.is_learner,
             responding: *id == core.member_id(),
-            version: state.member_version(*id).unwrap_or_default().to_owned(),
+            version: Incarnation::strip(state.member_version(*id).unwrap_or_default()),
             ..pb::ClusterMember::default()
         });
         members.collect()
     };
-    let probes: Vec<_> = members.iter().map(|it| is_reachable(core, it.id)).collect();
+    let probes: Vec<_> = members.iter().map(|it| health_of(core, it.id)).collect();
     let replies = join_all(probes).await;
     let leader = core.raft_status().leader;
-    for (member, reachable) in members.iter_mut().zip(replies) {
+    let mut reports = Vec::new();
+    for (member, report) in members.iter_mut().zip(replies) {
+        let reachable = report.is_some();
+        reports.extend(report.map(|report| (member.id, report)));
         (member.reachable, member.leader) = (reachable, reachable && member.id == leader);
     }
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    members
+    (members, reports)
 }
 
-async fn is_reachable(core: &Core, member: u64) -> bool {
-    // Every release refuses this question on a member's stream at once, and a refusal is a response too.
-    let probe = core.ask(member, call::Question::Members(MembersRequest {}));
-    member == core.member_id()
-        || matches!(
-            timeout(PROBE_TIMEOUT, probe).await,
-            Ok(Ok(_) | Err(CallError::Refused(_)))
-        )
+/// Returns a member's health, or `None` if the member is unreachable.
+async fn health_of(core: &Core, member: u64) -> Option<HealthReport> {
+    match timeout(PROBE_TIMEOUT, core.health_of(member)).await.ok()? {
+        Ok(report) => Some(report),
+        // An earlier release reports nothing, but a refusal is a response too.
+        Err(CallError::Refused(_)) => Some(HealthReport::default()),
+        Err(_) => None,
+    }
 }
 
-fn cluster_problems(core: &Core, overview: &pb::Overview) -> Vec<pb::Problem> {
+/// Returns the problems in a member's report. Each text continues the member's name.
+fn health_problems(report: &HealthReport) -> Vec<(Kind, Severity, String)> {
+    let mut found = Vec::new();
+    let (problem, offset) = (&report.problem, report.clock_offset_ms);
+    if report.is_out_of_service {
+        let rest = format!("is out of service, because it {problem}");
+        found.push((Kind::MemberUnhealthy, Severity::Warning, rest));
+    } else if !problem.is_empty() {
+        found.push((Kind::MemberUnhealthy, Severity::Critical, problem.clone()));
+    }
+    if offset.unsigned_abs() > SKEW_MAX_MS {
+        let seconds = Duration::from_millis(offset.unsigned_abs()).as_secs_f64();
+        let side = if offset > 0 { "ahead of" } else { "behind" };
+        let rest = format!(
+            "has a clock that is {seconds:.1} s {side} the cluster time: check its time synchronization"
+        );
+        found.push((Kind::ClockSkew, Severity::Warning, rest));
+    }
+    if report.saved_states > 0 {
+        let rest = "has saved a diverged state, which may hold writes that the cluster lacks: review diverged/ in its data \
+                    directory, then move the files elsewhere";
+        found.push((
+            Kind::DivergedStateSaved,
+            Severity::Critical,
+            rest.to_owned(),
+        ));
+    }
+    found
+}
+
+fn cluster_problems(
+    core: &Core,
+    overview: &pb::Overview,
+    reports: &[(u64, HealthReport)],
+) -> Vec<pb::Problem> {
     let cluster = |kind, severity, message| {
         problems::new(
             kind,
@@ -144,6 +184,11 @@ fn cluster_problems(core: &Core, overview: &pb::Overview) -> Vec<pb::Problem> {
             member.id,
             rest,
         ));
+    }
+    for (member, report) in reports {
+        for (kind, severity, rest) in health_problems(report) {
+            found.push(of_member(kind, severity, *member, &rest));
+        }
     }
     for (member, alarm) in core.state().read().alarms() {
         let rest = match alarm {

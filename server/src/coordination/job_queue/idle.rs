@@ -252,7 +252,7 @@ impl Watch {
 
     /// Whether the worker should claim now. `siblings` other calls with the same key are already claiming.
     fn may_claim(&mut self, worker: &IdleWorker<'_>, siblings: usize) -> Result<bool, RpcError> {
-        let (now, instant) = (now(), Instant::now());
+        let (now, instant) = (now(worker.coordinator), Instant::now());
         // Read first: a worker ahead claims before it leaves, so a later count could free a job twice.
         let ahead = worker.ahead() + siblings;
         let outlook = read_state(worker.coordinator, |state, values| {

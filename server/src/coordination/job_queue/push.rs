@@ -45,7 +45,7 @@ impl Queue {
         request: pb::PushJobRequest,
     ) -> Result<pb::PushJobResponse, RpcError> {
         let capacity = request.capacity;
-        let jobs = [NewJob::from_request(request, now()).map_err(invalid)?];
+        let jobs = [NewJob::from_request(request, now(coordinator)).map_err(invalid)?];
         let pushed = self.push(coordinator, caller, &jobs, capacity);
         Ok(pushed.await?.pop().unwrap_or_default())
     }
@@ -59,7 +59,7 @@ impl Queue {
         capacity: u64,
     ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
         core_thread::leave_to_visit(jobs.len()).await;
-        let (room, now) = (self.room(coordinator, caller), now());
+        let (room, now) = (self.room(coordinator, caller), now(coordinator));
         let jobs = jobs.into_iter().map(|job| {
             let job = NewJob::from_proto(job, now).map_err(invalid)?;
             match { room }.take(&QueuePush::from(job.clone()), 1) {

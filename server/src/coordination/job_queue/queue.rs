@@ -5,7 +5,6 @@ use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 use baton_state_machine::{Access, ApplyError, KeyRange, State};
 use bytes::Bytes;
 
-use crate::base::clock::{millis, unix_time};
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 use crate::watch::HistoryView;
@@ -89,7 +88,7 @@ impl Queue {
         limit: usize,
     ) -> Result<usize, RpcError> {
         let outlook = read_state(coordinator, |state, values| {
-            state.queue_outlook(&self.keys, now(), limit, values)
+            state.queue_outlook(&self.keys, now(coordinator), limit, values)
         })?;
         Ok(outlook.available.min(outlook.slots))
     }
@@ -127,9 +126,9 @@ pub(super) fn without_id(caller: &Caller) -> Caller {
     }
 }
 
-/// Unix time in milliseconds.
-pub(super) fn now() -> u64 {
-    millis(unix_time())
+/// Returns the cluster time, as Unix time in milliseconds.
+pub(super) fn now(coordinator: &Coordinator) -> u64 {
+    coordinator.core().clock().now_ms()
 }
 
 pub(super) fn random(coordinator: &Coordinator) -> u64 {

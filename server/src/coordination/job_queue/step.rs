@@ -55,7 +55,7 @@ impl Queue {
     pub(crate) fn empty_step(&self, coordinator: &Coordinator) -> QueueStep {
         QueueStep {
             queue: self.keys.name().to_owned(),
-            now: now(),
+            now: now(coordinator),
             seed: random(coordinator),
             ..QueueStep::default()
         }

@@ -28,6 +28,7 @@ pub(crate) fn scrape_values(core: &Core) -> ScrapeValues {
         revision: state.revision(),
         compact_revision: state.compact_revision(),
         auth_revision: state.auth().revision(),
+        health: core.health_report(),
         keys: state.key_count(),
         // The disk size can lag, because recent writes are only in the journal.
         disk_bytes: disk_bytes.max(used_bytes),

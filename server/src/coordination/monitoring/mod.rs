@@ -18,7 +18,6 @@ use tokio::runtime::Handle;
 use super::Coordinator;
 use super::inspect::Survey;
 use crate::apply::activity::Activity;
-use crate::base::clock::unix_time;
 use crate::base::core_thread::pausable;
 use crate::config::NamePatterns;
 use crate::rpc::error::RpcError;
@@ -109,7 +108,7 @@ impl Coordinator {
         };
         let dead = count(Dir::Dead)?;
         let current = pb::QueueSample {
-            time_ms: unix_time().as_millis() as u64,
+            time_ms: core.clock().now_ms(),
             depth: (count(Dir::Job)? + count(Dir::Body)?).saturating_sub(dead),
             dead,
             ..pb::QueueSample::default()

@@ -13,7 +13,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::base::clock::unix_time;
 use crate::base::core_thread::pausable;
 use crate::coordination::Coordinator;
 use crate::core::proposal::INTERNAL_CALLER;
@@ -148,7 +147,11 @@ impl Dispatcher {
             Ok(stored) => stored,
             Err(error) => return fail(self.calls.drain(..), &error.into()),
         };
-        let mut bucket = Bucket::new(stored.as_ref(), unix_time(), first);
+        let mut bucket = Bucket::new(
+            stored.as_ref(),
+            self.coordinator.core().clock().now(),
+            first,
+        );
         let now = Instant::now();
         let (due, pause) = self.plan(&mut bucket, now);
         if !due.is_empty() {

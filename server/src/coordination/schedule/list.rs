@@ -178,7 +178,7 @@ impl Page<'_> {
                 &job.value,
                 &record,
                 is_running,
-                now(),
+                now(self.core),
                 jiff::tz::db(),
             )
         }))
@@ -221,7 +221,7 @@ pub(super) async fn describe(
             let next =
                 schedule
                     .timetable
-                    .next_run(schedule.definition.missed(), schedule.last, now());
+                    .next_run(schedule.definition.missed(), schedule.last, now(core));
             info.next_run_ms = next.unwrap_or(0) * 1000;
             info.problem = problem(core, &schedule, progress).unwrap_or_default();
         }
@@ -230,7 +230,7 @@ pub(super) async fn describe(
 }
 
 fn problem(core: &Core, schedule: &Schedule<'_>, progress: Progress) -> Option<String> {
-    let now = now();
+    let now = now(core);
     if let Some(problem) = cron::ahead_of_clock(schedule.last, now) {
         return Some(format!("{problem}. Delete the schedule and set it again"));
     }

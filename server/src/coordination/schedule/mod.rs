@@ -14,7 +14,6 @@ use bytes::Bytes;
 
 pub(crate) use self::list::{all, list};
 pub(crate) use self::scheduler::run;
-use crate::base::clock::unix_time;
 use crate::base::feature_level::{self, WITH_QUEUE_STEPS};
 use crate::coordination::{Coordinator, check_name};
 use crate::core::proposal::INTERNAL_CALLER;
@@ -42,7 +41,7 @@ pub(crate) async fn set(
         loop {
             let stored = read(core, &keys).await?.0;
             let Some(txn) = stored
-                .set(wanted.clone(), now(), jiff::tz::db())
+                .set(wanted.clone(), now(coordinator.core()), jiff::tz::db())
                 .map_err(invalid)?
             else {
                 return Ok(());
@@ -166,7 +165,7 @@ fn invalid(message: String) -> RpcError {
     RpcError::InvalidSchedule(message.into())
 }
 
-/// Unix time in seconds.
-fn now() -> u64 {
-    unix_time().as_secs()
+/// Returns the cluster time, as Unix time in seconds.
+fn now(core: &Core) -> u64 {
+    core.clock().now().as_secs()
 }

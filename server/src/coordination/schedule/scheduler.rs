@@ -20,7 +20,6 @@ use tonic::Status;
 use super::list::tally;
 use super::{keys_after, now, read};
 use crate::base::chaos::{Mutant, planted};
-use crate::base::clock::unix_time;
 use crate::base::log_throttle::LogThrottle;
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::manage::queues;
@@ -98,7 +97,7 @@ impl Scheduler<'_> {
             for key in changes.take() {
                 agenda.insert(key, Entry::default());
             }
-            let started = now();
+            let started = now(self.coordinator.core());
             let due: Vec<_> = std::iter::from_fn(|| agenda.pop_due(started))
                 .take(CONCURRENCY)
                 .collect();
@@ -110,7 +109,8 @@ impl Scheduler<'_> {
                     Ok(Some(time)) => agenda.insert(key, Entry { time, refusals: 0 }),
                     Err(problem) => {
                         self.warn("push", &String::from_utf8_lossy(&key), &problem);
-                        let time = now() + 2_u64.saturating_pow(entry.refusals).min(RETRY_MAX);
+                        let time = now(self.coordinator.core())
+                            + 2_u64.saturating_pow(entry.refusals).min(RETRY_MAX);
                         agenda.insert(
                             key,
                             Entry {
@@ -121,8 +121,8 @@ impl Scheduler<'_> {
                     }
                 }
             }
-            let next = agenda.by_time.first();
-            match next.map(|(time, _)| Duration::from_secs(*time).saturating_sub(unix_time())) {
+            let (next, clock) = (agenda.by_time.first(), self.coordinator.core().clock());
+            match next.map(|(time, _)| Duration::from_secs(*time).saturating_sub(clock.now())) {
                 None => changes.changed().await,
                 Some(Duration::ZERO) => yield_now().await,
                 Some(left) => {
@@ -166,7 +166,7 @@ impl Scheduler<'_> {
                 return Ok(None);
             }
         };
-        let now = now();
+        let now = now(self.coordinator.core());
         let Some(progress) = &stored.progress else {
             warn(
                 "state",

@@ -21,6 +21,7 @@ use crate::base::log_throttle::LogThrottle;
 use crate::base::{core_thread, cpu_pressure, memory};
 
 pub use read::{ReadTicket, Reservation};
+pub(super) use write::BULK_FLUSH_BYTES;
 pub use write::{WriteSeat, has_ranges};
 
 /// Bytes of acquisitions, and separately of bulk writes, that a member has in flight.

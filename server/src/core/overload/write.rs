@@ -20,7 +20,7 @@ use crate::core::{Core, ProposeError};
 use crate::storage::flusher::QUEUE_BYTES_MAX;
 
 /// Bytes of unwritten rows at which bulk writes wait, so that they rarely reach the limit at which all proposals do.
-const BULK_FLUSH_BYTES: u64 = QUEUE_BYTES_MAX / 4 * 3;
+pub(crate) const BULK_FLUSH_BYTES: u64 = QUEUE_BYTES_MAX / 4 * 3;
 
 /// A write's share of its pool. Hold it until the write is applied.
 #[derive(Default)]

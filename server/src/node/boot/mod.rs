@@ -41,6 +41,10 @@ use first_start::Membership;
 /// Base request timeout, to which the time for an election is added.
 const BASE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Subdirectory of the data directory for diverged states.
+const SALVAGE_DIR: &str = "diverged";
+const SALVAGE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
 /// A startup failure. Each message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
@@ -301,7 +305,7 @@ pub async fn start(
             bootstrap: origin.token,
             configured: config.first_start.token.clone(),
         },
-        salvage_dir: Some(config.data_dir.join("diverged")),
+        salvage_dir: Some(config.data_dir.join(SALVAGE_DIR)),
         ..self::options(config, identity, members, rand::random())
     };
     let parts = Parts {
@@ -326,6 +330,10 @@ pub async fn start(
     }
     let data_dir = Arc::new(data_dir);
     tokio::spawn(save_members(Arc::clone(&data_dir), node.core().clone()));
+    tokio::spawn(count_saved_states(
+        config.data_dir.join(SALVAGE_DIR),
+        node.core().clone(),
+    ));
     Ok(Member {
         node,
         options,
@@ -428,6 +436,19 @@ async fn save_members(data_dir: Arc<DataDir>, core: Core) {
         if members.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// Reports the saved diverged states until an operator removes them.
+#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
+async fn count_saved_states(dir: PathBuf, core: Core) {
+    loop {
+        let dir = dir.clone();
+        let count = move || storage::salvage::saved_states(&dir).map_or(0, Iterator::count);
+        if let Ok(count) = tokio::task::spawn_blocking(count).await {
+            core.set_saved_states(count);
+        }
+        tokio::time::sleep(SALVAGE_POLL_INTERVAL).await;
     }
 }
 

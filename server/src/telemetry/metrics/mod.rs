@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use baton_proto::peer::HealthReport;
 use metrics::Histogram;
 use metrics_exporter_prometheus::{
     Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder,
@@ -72,6 +73,8 @@ pub struct ScrapeValues {
     pub compact_revision: i64,
     /// The auth revision, which increases with each change to users or roles.
     pub auth_revision: u64,
+    /// The member's health.
+    pub health: HealthReport,
     /// Number of live keys.
     pub keys: usize,
     /// Size on disk in bytes, at least `used_bytes`.
@@ -497,6 +500,18 @@ const GAUGES: &[(&str, &str)] = &[
         "Events buffered for watchers. Always 0, because a slow watcher rereads events from the store.",
     ),
     (
+        "baton_member_healthy",
+        "1 if this member syncs, stores and applies entries in time, otherwise 0.",
+    ),
+    (
+        "baton_clock_offset_seconds",
+        "How far this member's clock is ahead of the cluster time.",
+    ),
+    (
+        "baton_diverged_states_saved",
+        "Diverged states in this member's data directory that await review.",
+    ),
+    (
         "baton_history_memory_bytes",
         "Estimated memory used by uncompacted history.",
     ),
@@ -638,6 +653,13 @@ fn write_facts(facts: &ScrapeValues) {
         float(facts.compact_revision.max(0).unsigned_abs()),
     );
     set("etcd_debugging_auth_revision", float(facts.auth_revision));
+    let health = &facts.health;
+    set("baton_member_healthy", health.problem.is_empty().into());
+    set(
+        "baton_clock_offset_seconds",
+        health.clock_offset_ms as f64 / 1000.0,
+    );
+    set("baton_diverged_states_saved", health.saved_states.into());
     if facts.member_id != 0 {
         metrics::gauge!("etcd_server_id", "server_id" => format!("{:x}", facts.member_id)).set(1.0);
     }

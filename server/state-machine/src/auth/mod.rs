@@ -2,6 +2,7 @@
 
 mod grants;
 mod needs;
+mod session_bindings;
 mod session_keys;
 
 use std::collections::BTreeMap;

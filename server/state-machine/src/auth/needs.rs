@@ -54,6 +54,7 @@ impl State {
             Some(Op::Txn(txn)) => may_run(&rights, leases, index, txn),
             Some(Op::LeaseGrant(_) | Op::GrantLease(_)) => Ok(()),
             Some(Op::LeaseRevoke(revoke)) => leases(revoke.id),
+            Some(Op::BindSession(bind)) => leases(bind.lease),
             Some(Op::Alarm(alarm)) if alarm.action == AlarmAction::Get as i32 => Ok(()),
             _ => rights.everything(),
         }

@@ -111,9 +111,10 @@ impl State {
 
     /// Whether a waiter's request ID has a stored response, or is about to get that of the step.
     fn is_answered(&self, waiter: &Caller, proposer: Option<&Caller>) -> bool {
-        let id = &waiter.retry_id;
-        !id.is_empty()
-            && (self.answers.contains(id) || proposer.is_some_and(|it| it.retry_id == id))
+        RetryableRequest::by(waiter, self.dedup_rules, || 0).is_some_and(|call| {
+            self.answers.contains(&call)
+                || proposer.is_some_and(|it| it.retry_id == waiter.retry_id)
+        })
     }
 
     /// Stores a handoff as the response to the waiter's call, so that a retry of the call finds its jobs.
@@ -123,7 +124,7 @@ impl State {
         delivery: &QueueDelivery,
         changes: &mut Changes,
     ) {
-        if let Some(call) = RetryableRequest::by(waiter, || 0) {
+        if let Some(call) = RetryableRequest::by(waiter, self.dedup_rules, || 0) {
             let result = QueueStepResult {
                 deliveries: vec![delivery.clone()],
                 ..QueueStepResult::default()

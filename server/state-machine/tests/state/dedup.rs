@@ -1,7 +1,9 @@
 //! Tests of request deduplication.
 
 use baton_proto::log::{Call, Caller, Command};
-use baton_state_machine::{Applied, ApplyError, Remembered, Response, State};
+use baton_state_machine::{
+    Applied, ApplyError, Remembered, Response, SCOPED_REQUEST_IDS_LEVEL, State,
+};
 use bytes::Bytes;
 
 use crate::world::{
@@ -112,4 +114,71 @@ fn a_retried_call_writes_nothing_and_can_recall_its_first_response() {
     assert_eq!(restored.recall(&call(1, "")), recalled);
     let other = restored.recall(&call(2, ""));
     assert_eq!(other, Err(ApplyError::RetryDiffers));
+}
+
+const SCOPED: u32 = SCOPED_REQUEST_IDS_LEVEL;
+
+/// Applies the same put for any user, request ID and feature level.
+fn put_as(state: &mut State, user: &str, id: &str, level: u32) -> Applied {
+    let caller = Caller {
+        user: user.to_owned(),
+        retry_id: id.to_owned().into(),
+        ..Caller::default()
+    };
+    state.apply(
+        1,
+        &Command {
+            caller: Some(caller),
+            level,
+            ..command(put("k", "v"))
+        },
+        None,
+    )
+}
+
+#[test]
+fn each_user_has_its_own_request_ids() {
+    let mut state = State::new();
+    let revisions = ["a", "b", "a", "b"].map(|user| {
+        let applied = put_as(&mut state, user, "order-42", SCOPED);
+        applied.outcome.map(|_| applied.revision)
+    });
+    assert_eq!(revisions, [2, 3, 2, 3].map(Ok));
+}
+
+#[test]
+fn users_share_request_ids_in_entries_of_an_earlier_level() {
+    let mut state = State::new();
+    put_as(&mut state, "a", "id", SCOPED - 1);
+    assert_eq!(
+        put_as(&mut state, "b", "id", SCOPED - 1).outcome,
+        Err(ApplyError::RetryDiffers)
+    );
+}
+
+#[test]
+fn a_retry_has_no_effect_across_a_change_of_the_level_or_of_authentication() {
+    let attempts = [("a", SCOPED - 1), ("a", SCOPED), ("", SCOPED)];
+    for first in attempts {
+        for retry in attempts {
+            let mut state = State::new();
+            put_as(&mut state, first.0, "id", first.1);
+            put_as(&mut state, retry.0, "id", retry.1);
+            assert_eq!(state.revision(), 2, "{first:?}, then {retry:?}");
+        }
+    }
+}
+
+#[test]
+fn a_retry_fails_once_its_response_is_evicted() {
+    let (mut state, mut rows) = (State::new(), Rows::default());
+    for id in 0..101_000 {
+        rows.write(&put_as(&mut state, "a", &id.to_string(), SCOPED).rows);
+    }
+    for mut state in [State::load(&mut rows.all()).unwrap(), state] {
+        assert_eq!(
+            put_as(&mut state, "a", "0", SCOPED).outcome,
+            Err(ApplyError::ResponseEvicted)
+        );
+    }
 }

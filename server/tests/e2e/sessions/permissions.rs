@@ -11,7 +11,7 @@ use crate::support::auth::{AuthServer, authenticate};
 use crate::support::requests::range;
 
 /// Grants a role the key that `batonctl role grant-recipe` grants for sessions, and the keys under `prefixes`.
-async fn grant_sessions(server: &AuthServer, role: &str, prefixes: &[&str]) {
+pub async fn grant_sessions(server: &AuthServer, role: &str, prefixes: &[&str]) {
     let directory = |prefix: &&str| (format!("{prefix}/"), format!("{prefix}0"));
     let own_sessions = ("baton.recipes/sessions".to_owned(), String::new());
     for (key, range_end) in prefixes.iter().map(directory).chain([own_sessions]) {

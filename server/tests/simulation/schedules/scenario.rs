@@ -26,21 +26,10 @@ pub struct World {
 
 /// Runs `scenario` on a cluster whose wall clock starts at [`START`] and follows simulated time.
 pub fn with_world<F: Future>(seed: u64, scenario: impl FnOnce(World) -> F) -> F::Output {
+    let millis = Arc::new(AtomicU64::new(START * 1000));
+    clock::simulate(Arc::clone(&millis));
     with_cluster(seed, |cluster| async move {
-        for id in 1..=MEMBERS {
-            let node = cluster
-                .members
-                .lock()
-                .get_mut(&id)
-                .unwrap()
-                .node
-                .take()
-                .unwrap();
-            node.serve_ready(&cluster.options(id, seed)).await;
-            cluster.members.lock().get_mut(&id).unwrap().node = Some(node);
-        }
-        let millis = Arc::new(AtomicU64::new(START * 1000));
-        clock::simulate(Arc::clone(&millis));
+        cluster.publish_all().await;
         let clock = Arc::clone(&millis);
         tokio::spawn(async move {
             loop {

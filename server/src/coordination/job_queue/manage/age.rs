@@ -33,7 +33,7 @@ pub(super) async fn oldest_available(
     };
     let request = txn::when(Vec::new(), ranges.map(read).to_vec());
     let (found, _) = scan::internal_txn(coordinator.core(), &request).await?;
-    let (state, now) = (coordinator.core().state().read(), now());
+    let (state, now) = (coordinator.core().state().read(), now(coordinator));
     let age = |dir: Dir, entry: &KeyValue| {
         let id = keys.id(dir, &entry.key)?;
         if state.create_revision(&keys.key(Dir::Claim, id)).is_some() {

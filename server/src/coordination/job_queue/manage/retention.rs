@@ -64,7 +64,7 @@ async fn expire(coordinator: &Coordinator, keys: &Keys) -> Result<bool, RpcError
     }
     let (local, mut expiry) = (Local::internal(coordinator), Expiry::new(keys.clone()));
     for _ in 0..ROUND_TXNS {
-        let Some(txn) = expiry.next(&local, now()).await? else {
+        let Some(txn) = expiry.next(&local, now(coordinator)).await? else {
             return Ok(false);
         };
         core.propose(INTERNAL_CALLER, txn).await?;

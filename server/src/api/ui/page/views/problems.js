@@ -29,6 +29,9 @@ const KINDS = {
     DEAD_JOBS: { title: "Dead jobs", remedy: "Retry or discard them.", state: "dead" },
     SCHEDULE_FAILING: { title: "Failing schedule" },
     SCHEDULE_OVERDUE: { title: "Overdue schedule" },
+    MEMBER_UNHEALTHY: { title: "Unhealthy member" },
+    CLOCK_SKEW: { title: "Clock skew" },
+    DIVERGED_STATE_SAVED: { title: "Diverged state" },
 }
 
 /** @type {Record<pb.Problem.Severity, import("../core/widgets.js").Tone>} */

@@ -1,0 +1,88 @@
+//! Binds a session to its user and auth token, and restricts the session's calls to them.
+//!
+//! Nothing here waits for the state's lock or a commit on the path of a renewal.
+
+use baton_proto::log::{BindSession, Caller};
+use baton_state_machine::{ApplyError, ROOT};
+use bytes::Bytes;
+use tonic::Request;
+
+use crate::auth::PresentedToken;
+use crate::base::core_thread::pausable;
+use crate::base::feature_level::WITH_SESSION_BINDINGS;
+use crate::coordination::Coordinator;
+use crate::core::ProposeError;
+use crate::core::admission::lease_cost;
+use crate::rpc::error::RpcError;
+
+/// Returns the hash of a request's token, or empty bytes if the request has none.
+pub(crate) fn token_hash<T>(request: &Request<T>) -> Bytes {
+    let token = request.extensions().get::<PresentedToken>();
+    token.map(PresentedToken::hash).unwrap_or_default()
+}
+
+/// Rejects a call on a session that another user has opened, and an expired token of another session.
+pub(crate) fn authorize<T>(
+    coordinator: &Coordinator,
+    request: &Request<T>,
+    lease: i64,
+) -> Result<(), RpcError> {
+    let Some(caller) = request.extensions().get::<Caller>() else {
+        return Ok(());
+    };
+    let view = coordinator.core().lease_view();
+    let binding = view.binding(lease).unwrap_or_default();
+    let token = request.extensions().get::<PresentedToken>();
+    if token.is_some_and(|token| token.is_expired && token.hash() != binding.token_hash) {
+        return Err(RpcError::InvalidAuthToken);
+    }
+    if binding.is_owner && binding.user != caller.user {
+        let auth = view.auth();
+        // An administrator may open a session for another user.
+        if !auth.has_role(&binding.user, ROOT) {
+            auth.rights(Some(caller))?.everything()?;
+        }
+    }
+    Ok(())
+}
+
+/// Commits a binding, if authentication is enabled and all members support bindings.
+pub(super) async fn bind(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: BindSession,
+) -> Result<(), RpcError> {
+    if caller.user.is_empty() || !coordinator.has_level(WITH_SESSION_BINDINGS) {
+        return Ok(());
+    }
+    let _seat = coordinator
+        .rpc
+        .admit_acquisition(caller, lease_cost())
+        .await?;
+    match coordinator.core().propose(caller, request).await {
+        Ok(_) | Err(ProposeError::Refused(ApplyError::AuthNotEnabled)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Binds the token of a renewal in the background, if the client has logged in again. After a failure, the next renewal retries.
+pub(super) fn refresh(coordinator: &Coordinator, caller: &Caller, lease: i64, token_hash: Bytes) {
+    if token_hash.is_empty() {
+        return;
+    }
+    let binding = coordinator.core().lease_view().binding(lease);
+    if binding
+        .is_some_and(|it| it.token_hash == token_hash || it.is_owner && it.user != caller.user)
+    {
+        return;
+    }
+    let (coordinator, caller) = (coordinator.clone(), caller.clone());
+    let request = BindSession {
+        lease,
+        token_hash,
+        opens: false,
+    };
+    tokio::spawn(pausable(async move {
+        bind(&coordinator, &caller, request).await
+    }));
+}

@@ -1,0 +1,177 @@
+//! Member health: the one definition behind readiness, `batonctl status` and the alerts.
+//!
+//! Each member measures how long it takes to sync, store and apply entries, and compares that with its peers. A stalled member
+//! goes *out of service* if the others form a much faster quorum: it transfers leadership, ends its client streams and refuses
+//! new calls. It still votes and replicates. If all members are slow, none leaves, so leadership does not flap.
+//!
+//! Nothing here waits for the disk, for Raft or for the state's lock.
+
+mod delay;
+mod probes;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use baton_proto::peer::HealthReport;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::Core;
+use super::overload::BULK_FLUSH_BYTES;
+use crate::base::chaos::{Mutant, planted};
+use crate::base::clock::{millis, unix_time};
+use crate::base::cluster_clock::{ClusterClock, SKEW_MAX_MS};
+use delay::Delay;
+use probes::Probe;
+use verdict::{Stage, Verdict};
+
+/// Lower bound of the stall threshold. A short election timeout must not turn a slow fsync into a failover of all clients.
+const THRESHOLD_MIN: Duration = Duration::from_secs(2);
+const SAMPLES_PER_THRESHOLD: u32 = 20;
+/// A peer can replace a stalled member if the peer is this many times faster.
+const SPEEDUP_MIN: u32 = 4;
+
+#[derive(Default)]
+pub(crate) struct Health {
+    verdict: Mutex<Verdict>,
+    /// Recent reports by member ID.
+    probes: Mutex<BTreeMap<u64, Probe>>,
+    is_out_of_service: watch::Sender<bool>,
+    clock: ClusterClock,
+    saved_states: AtomicU32,
+}
+
+impl Core {
+    /// Returns the source of wall time for everything that is replicated or scheduled.
+    pub fn clock(&self) -> &ClusterClock {
+        &self.shared.health.clock
+    }
+
+    /// Whether this member leaves its clients and leadership to the other members.
+    pub fn is_out_of_service(&self) -> bool {
+        *self.shared.health.is_out_of_service.borrow()
+    }
+
+    /// Watches [`is_out_of_service`](Self::is_out_of_service). While the value is true, it is sent again every few seconds.
+    pub fn out_of_service(&self) -> watch::Receiver<bool> {
+        self.shared.health.is_out_of_service.subscribe()
+    }
+
+    /// Returns this member's health.
+    pub fn health_report(&self) -> HealthReport {
+        let health = &self.shared.health;
+        let verdict = health.verdict.lock();
+        HealthReport {
+            clock_ms: millis(unix_time()).cast_signed(),
+            clock_offset_ms: health.clock.offset_ms(),
+            has_majority_time: health.clock.is_of_majority(),
+            applied: self.applied_index(),
+            delay_ms: verdict
+                .delays
+                .iter()
+                .map(Delay::expected)
+                .max()
+                .map_or(0, millis),
+            problem: verdict.cause.map_or("", Stage::problem).to_owned(),
+            is_out_of_service: verdict.is_out_of_service,
+            saved_states: health.saved_states.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Sets the number of diverged states that await review.
+    pub(crate) fn set_saved_states(&self, count: usize) {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        self.shared
+            .health
+            .saved_states
+            .store(count, Ordering::Relaxed);
+    }
+
+    /// Monitors this member's health and acts on it. Never returns.
+    pub(crate) async fn monitor_health(self) {
+        tokio::join!(
+            self.probe_forever(),
+            self.sample_forever(),
+            self.shed_leadership()
+        );
+    }
+
+    fn stall_threshold(&self) -> Duration {
+        THRESHOLD_MIN.max(2 * self.identity().election_timeout)
+    }
+
+    async fn sample_forever(&self) {
+        let interval = self.stall_threshold() / SAMPLES_PER_THRESHOLD;
+        let mut before = HealthReport::default();
+        for sample in (0..SAMPLES_PER_THRESHOLD).cycle() {
+            sleep(interval).await;
+            // The nominal interval counts, so that a pause of the whole process does not look like a stall.
+            self.sample(interval);
+            let now = self.health_report();
+            let is_out = now.is_out_of_service;
+            if is_out != before.is_out_of_service || is_out && sample == 0 {
+                self.shared.health.is_out_of_service.send_replace(is_out);
+            }
+            log_changes(&before, &now);
+            before = now;
+        }
+    }
+
+    fn sample(&self, elapsed: Duration) {
+        let (shared, threshold) = (&*self.shared, self.stall_threshold());
+        let mut probes = shared.health.probes.lock();
+        probes.retain(|_, probe| probe.received.elapsed() < threshold);
+        let applied_by_peers = probes.values().map(|probe| probe.report.applied);
+        let committed = applied_by_peers.fold(self.view().committed, u64::max);
+        let progress = Stage::ALL.map(|stage| match stage {
+            Stage::Sync => shared.raft.sync_progress(),
+            Stage::Store => shared.flusher.progress(BULK_FLUSH_BYTES),
+            Stage::Apply => (self.applied_index(), committed),
+        });
+        let mut verdict = shared.health.verdict.lock();
+        for (delay, progress) in verdict.delays.iter_mut().zip(progress) {
+            delay.sample(progress, elapsed);
+        }
+        verdict.update(threshold, elapsed, |delay| {
+            let can_replace = |probe: &Probe| {
+                // The peer may have stalled since its report.
+                let theirs = Duration::from_millis(probe.report.delay_ms) * SPEEDUP_MIN
+                    + probe.received.elapsed();
+                theirs < delay && probe.report.problem.is_empty()
+            };
+            let faster = probes.iter().filter(|(_, probe)| can_replace(probe));
+            let faster: BTreeSet<u64> = faster.map(|(id, _)| *id).collect();
+            shared.raft.is_quorum(&faster) && !planted(Mutant::StalledMemberServes)
+        });
+    }
+
+    async fn shed_leadership(&self) {
+        let mut out_of_service = self.out_of_service();
+        while out_of_service.wait_for(|is_out| *is_out).await.is_ok() {
+            self.hand_over(self.identity().election_timeout).await;
+            sleep(self.identity().election_timeout).await;
+        }
+    }
+}
+
+fn log_changes(before: &HealthReport, now: &HealthReport) {
+    if (&before.problem, before.is_out_of_service) != (&now.problem, now.is_out_of_service) {
+        match now.problem.as_str() {
+            "" => tracing::info!("this member is healthy again"),
+            problem => tracing::error!(
+                out_of_service = now.is_out_of_service,
+                "this member {problem}"
+            ),
+        }
+    }
+    let is_skewed = |report: &HealthReport| report.clock_offset_ms.unsigned_abs() > SKEW_MAX_MS;
+    if is_skewed(now) && !is_skewed(before) {
+        tracing::warn!(
+            offset_ms = now.clock_offset_ms,
+            "this member's clock differs from the cluster time, which it uses instead: check its time synchronization"
+        );
+    }
+}

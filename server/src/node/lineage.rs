@@ -1,0 +1,87 @@
+//! Derives this member's [`Lineage`] from its data, and acts on a conflict with a peer's.
+
+use std::io;
+
+use baton_proto::log::Command;
+use baton_proto::log::command::Op;
+use baton_proto::peer::Hello;
+use baton_state_machine::State;
+use prost::Message;
+
+use super::recovery::Recovered;
+use crate::base::chaos::{Mutant, planted};
+use crate::base::incarnation::Incarnation;
+use crate::core::{Core, Identity};
+use crate::peer::{Lineage, LineageConflict};
+use crate::storage::LOST_MEMBER_HELP;
+use crate::storage::wal::{Log, Payload};
+
+/// Size of one read from the WAL.
+const READ_BYTES: usize = 1 << 20;
+
+/// Returns the lineage at startup.
+pub(super) fn recover(
+    identity: &Identity,
+    recovered: &Recovered,
+    log: &Log,
+) -> io::Result<Lineage> {
+    let last = log.state().last.map_or(0, |id| id.index);
+    let mut next = recovered.applied.map_or(0, |id| id.index) + 1;
+    // Entry 0 is the initial membership, which each founder derives from its flags.
+    let mut lineage = Lineage {
+        is_new: last == 0 && next == 1,
+        ..Lineage::default()
+    };
+    update(&mut lineage, identity, &recovered.state);
+    // Without a leader, this member may never apply its last entries.
+    while next <= last {
+        let entries = log.entries(next, last + 1, READ_BYTES)?;
+        next = entries.last().map_or(last, |entry| entry.id.index) + 1;
+        for entry in entries {
+            if let Payload::Command(command) = entry.payload
+                && let Ok(Some(Op::Publish(publish))) = Command::decode(command).map(|it| it.op)
+            {
+                lineage.served.insert(publish.member_id);
+            }
+        }
+    }
+    Ok(lineage)
+}
+
+/// Adds what the applied state shows.
+pub(super) fn update(lineage: &mut Lineage, identity: &Identity, state: &State) {
+    let has_served = |id: &u64| state.member_version(*id).is_some();
+    lineage
+        .served
+        .extend(state.members().keys().copied().filter(has_served));
+    // A member publishes after the leader has, so no mark can follow.
+    let unmarked =
+        has_served(&identity.member_id).then(|| Incarnation::unmarked(identity.cluster_id));
+    lineage.incarnation = Incarnation::of(state).or(unmarked).map_or(0, |it| it.id);
+}
+
+/// Refuses a stream whose lineage conflicts with this member's. Stops this member if it is the one that has lost its data.
+pub(super) fn check(core: &Core, hello: &Hello) -> io::Result<()> {
+    let conflict = core.shared.peers.lineage().lock().conflict(hello);
+    let (from, me) = (hello.from, hello.to);
+    let why = match conflict.filter(|_| !planted(Mutant::EmptyMemberVotes)) {
+        None => return Ok(()),
+        Some(LineageConflict::ForeignCaller) => {
+            return Err(io::Error::other(format!(
+                "cluster incarnation mismatch: member {from:x} has lost its data, or its data belongs to another incarnation of \
+                 the cluster than that of member {me:x}. See \"A member has lost its data\" in docs/trouble.md"
+            )));
+        }
+        Some(LineageConflict::DataLost) => format!(
+            "this member started without data, but member {from:x} knows that member {me:x} has already served in this cluster. \
+             It may have lost votes and acknowledged writes, so it must not rejoin under the same member ID. {LOST_MEMBER_HELP}"
+        ),
+        Some(LineageConflict::Twin) => format!(
+            "this member has lost its data and bootstrapped a new cluster, but member {from:x} still has the data of the original \
+             cluster. To recover that data, restart member {from:x} with --force-new-cluster and add the other members to it. To \
+             keep the new cluster instead, stop member {from:x} and move its data directory elsewhere"
+        ),
+    };
+    core.shared.raft.fail(why);
+    Err(io::Error::other("this member has lost its data"))
+}

@@ -1,0 +1,69 @@
+//! Binds each session to the user and the auth token that renew it, so that any member can authenticate a renewal without a login.
+//!
+//! A binding ends with its lease. It holds only the hash of the token.
+
+use baton_proto::log::{BindSession, Caller, SessionBinding};
+
+use crate::applied::Changes;
+use crate::{ApplyError, Effect, Response, State, rows};
+
+impl State {
+    /// Returns the binding of a session.
+    pub fn session_binding(&self, lease: i64) -> Option<&SessionBinding> {
+        self.session_bindings.get(&lease)
+    }
+
+    pub(crate) fn bind_session(
+        &mut self,
+        caller: Option<&Caller>,
+        request: &BindSession,
+        changes: &mut Changes,
+    ) -> Result<Response, ApplyError> {
+        self.alarms.admit()?;
+        let caller = caller.filter(|_| self.auth.is_enabled());
+        let user = &caller.ok_or(ApplyError::AuthNotEnabled)?.user;
+        if !self.leases.contains(request.lease) {
+            return Err(ApplyError::LeaseNotFound);
+        }
+        let owner = self.session_binding(request.lease).filter(|it| it.is_owner);
+        if owner.is_some_and(|owner| owner.user != *user) {
+            return Err(ApplyError::PermissionDenied);
+        }
+        let binding = SessionBinding {
+            user: user.clone(),
+            // A copy does not keep the entry's buffer alive.
+            token_hash: request.token_hash.to_vec().into(),
+            is_owner: request.opens || owner.is_some(),
+        };
+        record(request.lease, Some(&binding), changes);
+        self.session_bindings.insert(request.lease, binding);
+        Ok(Response::Done)
+    }
+
+    pub(crate) fn unbind_session(&mut self, lease: i64, changes: &mut Changes) {
+        if self.session_bindings.remove(&lease).is_some() {
+            record(lease, None, changes);
+        }
+    }
+
+    /// Removes the tokens that an entry has revoked from their sessions.
+    pub(crate) fn unbind_revoked_tokens(&mut self, changes: &mut Changes) {
+        let revoked = changes.effects.iter().find_map(|effect| match effect {
+            Effect::TokensEnded { user } => Some(Some(user.clone())),
+            Effect::AllTokensEnded => Some(None),
+            _ => None,
+        });
+        let Some(user) = revoked else { return };
+        for (lease, binding) in &mut self.session_bindings {
+            if user.as_ref().is_none_or(|user| *user == binding.user) {
+                binding.token_hash.clear();
+                record(*lease, Some(binding), changes);
+            }
+        }
+    }
+}
+
+fn record(lease: i64, binding: Option<&SessionBinding>, changes: &mut Changes) {
+    changes.rows.push(rows::session_binding(lease, binding));
+    changes.effects.push(Effect::SessionBound { id: lease });
+}

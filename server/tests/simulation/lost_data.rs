@@ -1,0 +1,85 @@
+//! Founders that restart with empty disks while the members that have the data are down.
+
+use tokio::time::sleep;
+
+use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, with_cluster, with_seeds};
+
+/// Cuts the power of all members, and restarts `emptied` without their data.
+async fn restart_empty(cluster: &Cluster, emptied: &[u64]) {
+    for (id, _) in cluster.cores() {
+        cluster.crash(id).await;
+    }
+    for &id in emptied {
+        cluster.disks(id).wipe();
+        cluster.start_member(id).await;
+    }
+    sleep(3 * ELECTION).await;
+}
+
+fn has_failed_with(cluster: &Cluster, id: u64, text: &str) -> bool {
+    let errors = cluster.members.lock()[&id].fatal_errors.lock().concat();
+    errors.contains(text)
+}
+
+/// Creates a cluster with ten keys, and then a twin of members 1 to 3. Returns the cluster IDs that clients saw.
+async fn form_twin(cluster: &Cluster) -> [u64; 2] {
+    cluster.publish_all().await;
+    cluster.put(10).await;
+    sleep(ELECTION).await;
+    let original = cluster.core(1).unwrap().cluster_id();
+    restart_empty(cluster, &[1, 2, 3]).await;
+    cluster.hashes.lock().clear();
+    for id in [cluster.leader(), 1, 2, 3] {
+        cluster.publish(&cluster.options(id, 1)).await;
+    }
+    [original, cluster.core(1).unwrap().cluster_id()]
+}
+
+#[test]
+fn an_emptied_member_stops_instead_of_electing_a_stale_one() {
+    with_seeds(3, |_, cluster| async move {
+        cluster.publish_all().await;
+        sleep(ELECTION).await;
+        for id in [4, 5] {
+            cluster.crash(id).await;
+        }
+        sleep(5 * ELECTION).await;
+        cluster.put(10).await;
+        restart_empty(&cluster, &[1]).await;
+        for id in [4, 5] {
+            cluster.start_member(id).await;
+        }
+        sleep(10 * ELECTION).await;
+        assert!(has_failed_with(&cluster, 1, "has already served"));
+        cluster.start_member(2).await;
+        let core = cluster.core(4).unwrap();
+        while core.read_barrier().await.is_err() {}
+        assert_eq!(all_keys(&core).len(), 10);
+    });
+}
+
+#[test]
+fn clients_of_a_twin_see_another_cluster_id() {
+    let [original, twin] = with_cluster(1, |cluster| async move { form_twin(&cluster).await });
+    assert_eq!(original, batond::node::sim::CLUSTER_ID);
+    assert_ne!(twin, original);
+}
+
+#[test]
+fn a_twin_stops_when_a_survivor_returns_and_leaves_its_log_intact() {
+    with_seeds(3, |_, cluster| async move {
+        form_twin(&cluster).await;
+        cluster.put(500).await;
+        let last_entry = || {
+            batond::storage::wal::survey(&cluster.disks(MEMBERS).log)
+                .state
+                .last
+        };
+        let before = last_entry();
+        cluster.start_member(MEMBERS).await;
+        sleep(10 * ELECTION).await;
+        let stopped = [1, 2, 3, MEMBERS].map(|id| has_failed_with(&cluster, id, "data"));
+        assert_eq!(stopped, [true, true, true, false]);
+        assert_eq!(last_entry(), before);
+    });
+}
