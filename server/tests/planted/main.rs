@@ -4,6 +4,7 @@
 mod sim_cluster;
 
 mod armed;
+mod campaign;
 mod cluster;
 mod parts;
 mod points;

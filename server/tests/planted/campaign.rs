@@ -1,0 +1,50 @@
+//! Tests of the mutants that only faults on real processes expose. They need root, and a build of `chaos`.
+
+use std::path::Path;
+use std::process::Command;
+
+use batond::base::chaos::Mutant;
+
+use crate::SERIAL;
+
+/// Asserts that the campaign's checker catches the mutant. `chaos quick` is the control: it runs the same plan without the mutant.
+fn is_caught(mutant: Mutant) {
+    let _serial = SERIAL.lock();
+    let server = Path::new(env!("CARGO_BIN_EXE_batond"));
+    let logs = baton_test_cluster::logs::create_directory()
+        .unwrap()
+        .unwrap();
+    let status = Command::new(server.with_file_name("chaos"))
+        .args(["mutants", mutant.name(), "--no-control", "--bin"])
+        .arg(server)
+        .arg("--out")
+        .arg(&logs)
+        .status()
+        .expect("cannot run chaos: run cargo build --workspace");
+    assert!(status.success(), "not caught: see {}", logs.display());
+}
+
+#[test]
+fn writes_continue_while_the_leaders_disk_hangs() {
+    is_caught(Mutant::StalledMemberServes);
+}
+
+#[test]
+fn the_raft_log_stays_bounded_with_a_slow_follower() {
+    is_caught(Mutant::SlowFollowerPinsLog);
+}
+
+#[test]
+fn a_wiped_member_does_not_rejoin() {
+    is_caught(Mutant::EmptyMemberVotes);
+}
+
+#[test]
+fn members_regain_quorum_after_swapping_addresses() {
+    is_caught(Mutant::StaleAddressKept);
+}
+
+#[test]
+fn one_wrong_clock_makes_nothing_due() {
+    is_caught(Mutant::OutlierClockUsed);
+}
