@@ -213,7 +213,7 @@ trials! {
         under sequential(vec![(3000, Fault::Kill { target: FOLLOWER }); 2]);
     "renewal-behind-apply": Real, 3 members, [Neighbour], caught by ["renewals"] in 4 runs;
     "stalled-member-serves": Real, as in operational::hung_disk, caught by ["liveness"] in 2 runs;
-    "slow-follower-pins-log": Real, as in operational::slow_follower, caught by ["growth"] in 2 runs;
+    "slow-follower-pins-log": Real, as in operational::slow_follower, caught by ["growth"] in 4 runs;
     "empty-member-votes": Real, as in operational::wiped_disks, caught by ["store"] in 2 runs;
     "stale-address-kept": Real, as in operational::swapped_addresses, caught by ["liveness"] in 2 runs;
     "outlier-clock-used": Real, as in operational::clock_skew, caught by ["pace"] in 2 runs;

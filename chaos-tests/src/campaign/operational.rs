@@ -39,6 +39,8 @@ pub fn slow_follower(seed: u64) -> Plan {
     };
     let mut plan = base("follower-stays-slow", seed, 0, vec![(0, fault)]);
     plan.server.flags = vec![format!("--quota-backend-bytes={}", 8 << 20)];
+    // The link queues packets for 2 s. With shorter timeouts the follower is disconnected, and no longer holds back purges.
+    plan.server.election_ms = 5000;
     plan.workloads.push(Load::new(Workload::Ballast, 4, 500));
     plan.gates.push(Gate::new("growth/log sizes", 4));
     with_gates(plan)
