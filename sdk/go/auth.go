@@ -10,8 +10,15 @@ import (
 type authenticator struct {
 	user, password string
 	// token is nil if a login is due, and points to "" if requests need no token.
-	token     atomic.Pointer[string]
-	loggingIn semaphore
+	token atomic.Pointer[string]
+	// renewalToken is the most recent token, until the server rejects it for a renewal.
+	renewalToken atomic.Pointer[string]
+	loggingIn    semaphore
+}
+
+// isRenewal reports whether the server accepts the expired token of a live session at path.
+func isRenewal(path string) bool {
+	return path == "/v1/session/renew" || path == "/v1/shards/sync"
 }
 
 func newAuthenticator(o Options) *authenticator {
@@ -22,9 +29,12 @@ func newAuthenticator(o Options) *authenticator {
 	return a
 }
 
-// current returns the token, after one login attempt at r if necessary. Concurrent callers share the login.
-func (a *authenticator) current(ctx context.Context, r *route, timeout time.Duration) (*string, error) {
+// current returns the token for path, after one login attempt at r if necessary. Concurrent callers share the login.
+func (a *authenticator) current(ctx context.Context, path string, r *route, timeout time.Duration) (*string, error) {
 	if token := a.token.Load(); token != nil {
+		return token, nil
+	}
+	if token := a.renewalToken.Load(); token != nil && isRenewal(path) {
 		return token, nil
 	}
 	x := newExchange(ctx, r, laneLong, timeout)
@@ -48,12 +58,16 @@ func (a *authenticator) current(ctx context.Context, r *route, timeout time.Dura
 	if err != nil && reasonOf(err) != reasonAuthNotEnabled {
 		return nil, err
 	}
+	a.renewalToken.Store(&response.Token)
 	a.token.Store(&response.Token)
 	return &response.Token, nil
 }
 
-// discard drops a token that the server has rejected. It reports whether a login can replace the token.
-func (a *authenticator) discard(token *string) bool {
+// discard drops a token that the server has rejected at path. It reports whether a login can replace the token.
+func (a *authenticator) discard(path string, token *string) bool {
+	if isRenewal(path) {
+		a.renewalToken.CompareAndSwap(token, nil)
+	}
 	if a.user != "" {
 		a.token.CompareAndSwap(token, nil)
 	}

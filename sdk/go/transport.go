@@ -157,7 +157,7 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 
 // attempt logs in if necessary, and sends the request once.
 func (r *retrier) attempt(ctx, limit context.Context, route *route, timeout time.Duration) (*exchange, error) {
-	token, err := r.auth.current(limit, route, timeout)
+	token, err := r.auth.current(limit, r.req.path, route, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +178,7 @@ func (r *retrier) attempt(ctx, limit context.Context, route *route, timeout time
 		r.inDoubt = r.inDoubt || x.sends.Load() > 0 && !isTLSRejection(err)
 	case e.Kind == ErrOutcomeUnknown, e.Reason == reasonAlreadyApplied:
 		r.inDoubt = true
-	case e.Reason == reasonUnauthenticated && r.auth.discard(token):
+	case e.Reason == reasonUnauthenticated && r.auth.discard(r.req.path, token):
 		return nil, errTokenRejected
 	}
 	return nil, err

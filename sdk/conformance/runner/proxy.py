@@ -26,6 +26,9 @@ class Proxy:
         self.first_accepted: float | None = None
         #: Whether `swallow_response` has taken effect.
         self.has_swallowed = False
+        #: Whether to discard logins over HTTP/1.1, as an overloaded member would, and how many were discarded.
+        self.drops_logins = False
+        self.dropped_logins = 0
         self._target = target
         self._certificates = certificates
         self._socket = self._bind()
@@ -108,6 +111,10 @@ class Proxy:
         with contextlib.suppress(OSError):
             while data := await source.read(1 << 16):
                 await self._flowing.wait()
+                if self.drops_logins and data.startswith(b"POST /v3/auth/authenticate"):
+                    self.dropped_logins += 1
+                    await source.read()
+                    break
                 if inspect and self._has_taken_effect and await self._has_taken_effect():
                     self._has_taken_effect = None
                     self.has_swallowed = True

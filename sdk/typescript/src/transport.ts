@@ -82,6 +82,8 @@ interface Attempt {
 }
 
 const LOGIN_PATH = "/v3/auth/authenticate";
+/** The server accepts the expired token of a live session on these paths, so they do not wait for a login. */
+const RENEWAL_PATHS = ["/v1/session/renew", "/v1/shards/sync"];
 
 export class Transport {
   readonly #settings: Settings;
@@ -91,6 +93,8 @@ export class Transport {
   #route: Route;
   /** Undefined until the next login. Empty if none is needed. */
   #token: string | undefined;
+  /** The most recent token, until the server rejects it for a renewal. */
+  #renewalToken: string | undefined;
   #login: Promise<void> | undefined;
   /** When a member last responded to a pooled call. */
   #responded = -Infinity;
@@ -230,17 +234,21 @@ export class Transport {
     for (;;) {
       throwIfAborted(call.signals);
       if (call.remaining() <= 0) throw this.#giveUp(call);
-      if (this.#token !== undefined || call.path === LOGIN_PATH) return;
+      if (this.#tokenFor(call.path) !== undefined || call.path === LOGIN_PATH) return;
       this.#login ??= this.#logIn().finally(() => (this.#login = undefined));
       if ((await race(this.#login, call.signals, call.remaining())) === TIMED_OUT) throw this.#giveUp(call);
     }
+  }
+
+  #tokenFor(path: string): string | undefined {
+    return this.#token ?? (RENEWAL_PATHS.includes(path) ? this.#renewalToken : undefined);
   }
 
   async #logIn(): Promise<void> {
     try {
       const options = { isUrgent: true, isBackground: true };
       const response = await this.call<{ token?: string }>(LOGIN_PATH, this.#settings.credentials ?? {}, options);
-      this.#token = response.token ?? "";
+      this.#token = this.#renewalToken = response.token ?? "";
     } catch (error) {
       if (hasReason(error, "AUTH_NOT_ENABLED")) this.#token = "";
       // Each waiting call decides by its own deadline whether to try again.
@@ -252,7 +260,7 @@ export class Transport {
     throwIfAborted(call.signals);
     const { requestId, fencingToken, renewalTimeout, wait = 0, onSend } = call.options;
     const route = this.#route;
-    const token = this.#token;
+    const token = this.#tokenFor(call.path);
     if (token) headers.Authorization = token;
     if (requestId !== undefined) headers["Grpc-Metadata-Baton-Request-Id"] = requestId;
     if (fencingToken !== undefined) headers["Grpc-Metadata-Baton-Fencing-Token"] = fencingToken.toString();
@@ -313,6 +321,7 @@ export class Transport {
       case "UNAUTHENTICATED":
         if (!this.#settings.credentials || call.path === LOGIN_PATH) throw final();
         if (this.#token === token) this.#token = undefined;
+        if (this.#renewalToken === token && RENEWAL_PATHS.includes(call.path)) this.#renewalToken = undefined;
         break;
       case "UNSUPPORTED":
         if (call.unsupported.add(route.endpoint).size === this.#endpoints.length) throw final();

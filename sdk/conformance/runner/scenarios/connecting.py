@@ -85,6 +85,24 @@ async def token_expires(t: Trial) -> None:
     expect(len(worker.works) == 1, f"the job ran {len(worker.works)} times")
 
 
+@case(16, quick=True, seconds=20, cluster=ClusterOptions(token_ttl=TOKEN_TTL))
+async def logins_hang(t: Trial) -> None:
+    """A hold outlives its login token, also while another call waits for a login that gets no response."""
+    driver, proxy = await t.proxied(ttl=t.ttl, terminate_tls=True)
+    work = await driver.hold(t.name("lock"))
+    proxy.drops_logins = True
+    await asyncio.sleep(TOKEN_TTL)
+    driver.send("push", queue=t.name("queue"), payload="job")
+    await asyncio.sleep(t.ttl)
+    await work.expect_safe("one TTL after the token had expired")
+    if t.language.grpc:
+        t.notes.append("speaks gRPC, so its logins succeeded")
+    else:
+        expect(proxy.dropped_logins > 0, "the client never tried to log in again")
+    proxy.drops_logins = False
+    await work.leave()
+
+
 @case(16, cluster=ClusterOptions(token_ttl=300))
 async def wrong_password(t: Trial) -> None:
     """A wrong password fails with Denied at once."""

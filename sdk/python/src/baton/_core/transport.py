@@ -25,6 +25,8 @@ ATTEMPT_TIMEOUT = 1.5
 KEEPALIVE = 10.0
 _POOL_SIZE = 8
 _LOGIN = "/v3/auth/authenticate"
+# The server accepts the expired token of a live session on these paths, so they do not wait for a login.
+_RENEWALS = ("/v1/session/renew", "/v1/shards/sync")
 _RETRYABLE = ("UNAVAILABLE", "OUTCOME_UNKNOWN", "OVERLOADED", "SUPERSEDED")
 _WITHOUT_EFFECT = ("UNAVAILABLE", "OVERLOADED")
 # Servers that predate `Error.Reason` send only a gRPC status code.
@@ -142,6 +144,8 @@ class Transport:
         self._served = False
         # None until the first login, and empty if none is needed.
         self._token: str | None = None if config.user else config.token
+        # The most recent token, until the server rejects it for a renewal.
+        self._renewal_token: str | None = None
         self._login = Slots(1)
         self._closed = Signal()
 
@@ -315,12 +319,14 @@ class Transport:
         """Returns the token for the next attempt, or None if no login succeeded before the deadline."""
         if request.path == _LOGIN:
             return ""
+        if self._token is None and self._renewal_token and request.path in _RENEWALS:
+            return self._renewal_token
         if self._token is None and await self._login.acquire(deadline):
             try:
                 if self._token is None:
                     credentials = {"name": self._config.user, "password": self._config.password}
                     response = await self.send(Request(_LOGIN, credentials, deadline=deadline, urgent=True))
-                    self._token = str(response.get("token", ""))
+                    self._token = self._renewal_token = str(response.get("token", ""))
             except Denied as error:
                 if error.reason != "AUTH_NOT_ENABLED":
                     raise
@@ -335,6 +341,8 @@ class Transport:
         """Drops a rejected token. Returns whether a retry can succeed."""
         if request.path == _LOGIN or not (self._config.user or (token and reason == "AUTH_NOT_ENABLED")):
             return False
+        if self._renewal_token == token and request.path in _RENEWALS:
+            self._renewal_token = None
         if self._token == token:
             self._token = None if self._config.user else ""
         return True

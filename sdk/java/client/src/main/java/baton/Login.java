@@ -14,6 +14,8 @@ final class Login {
     private final ReentrantLock loggingIn = new ReentrantLock();
     /** Null if a login is due, and empty if no token is needed. */
     private final AtomicReference<String> token;
+    /** The most recent token, until the server rejects it for a renewal. */
+    private final AtomicReference<String> renewalToken = new AtomicReference<>();
 
     /** Makes one attempt of a call. */
     interface Sender {
@@ -30,9 +32,17 @@ final class Login {
         return token.chars().allMatch(c -> c >= ' ' && c <= '~');
     }
 
-    /** Returns the token, after logging in if necessary. */
-    String token(long deadline, Sender sender) throws IOException, InterruptedException {
+    /** Returns whether the server accepts the expired token of a live session at {@code path}. */
+    private static boolean isRenewal(String path) {
+        return path.equals("/v1/session/renew") || path.equals("/v1/shards/sync");
+    }
+
+    /** Returns the token for {@code path}, after logging in if necessary. */
+    String token(String path, long deadline, Sender sender) throws IOException, InterruptedException {
         String current = token.get();
+        if (current == null && isRenewal(path)) {
+            current = renewalToken.get();
+        }
         if (current != null) {
             return current;
         } else if (!loggingIn.tryLock(Clock.until(deadline), TimeUnit.NANOSECONDS)) {
@@ -42,6 +52,7 @@ final class Login {
             current = token.get();
             if (current == null) {
                 current = logIn(deadline, sender);
+                renewalToken.set(current);
                 token.set(current);
             }
             return current;
@@ -69,7 +80,10 @@ final class Login {
     }
 
     /** Forgets a token that the server has rejected, and returns whether a login can replace it. */
-    boolean reject(String rejected) {
+    boolean reject(String path, String rejected) {
+        if (isRenewal(path)) {
+            renewalToken.compareAndSet(rejected, null);
+        }
         if (settings.user != null) {
             token.compareAndSet(rejected, null);
         }

@@ -151,7 +151,7 @@ final class Transport {
             String token = null;
             boolean failOver;
             try {
-                token = login.token(call.deadline, request -> attemptLogin(request, endpoint, patience));
+                token = login.token(call.path, call.deadline, request -> attemptLogin(request, endpoint, patience));
                 Json response = http.attempt(call, endpoint, token, patience);
                 lastFailures.remove(endpoint);
                 return response;
@@ -213,7 +213,7 @@ final class Transport {
                     return false;
                 }
                 case "UNAUTHENTICATED" -> {
-                    if (login.reject(token)) {
+                    if (login.reject(call.path, token)) {
                         return false;
                     }
                 }
