@@ -3,6 +3,7 @@
 //! A member uses its own clock while that is within [`SKEW_MAX_MS`] of the median, and the median otherwise. Every clock is kept
 //! as its distance from this member's uptime, so a step of the local wall clock has no effect even before the next comparison.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -44,6 +45,7 @@ struct Reference {
 pub struct ClusterClock {
     /// `None` while there is no other clock to compare with.
     reference: RwLock<Option<Reference>>,
+    lower_bound_ms: AtomicU64,
 }
 
 impl ClusterClock {
@@ -77,6 +79,11 @@ impl ClusterClock {
         self.reference.read().is_some_and(|it| it.is_of_majority)
     }
 
+    /// Sets a time that a majority supported before this member restarted. Without a majority, an earlier clock counts as wrong.
+    pub fn set_lower_bound(&self, unix_ms: u64) {
+        self.lower_bound_ms.store(unix_ms, Ordering::Relaxed);
+    }
+
     /// Makes this member trust its own clock, because it is the only voter.
     pub fn use_local(&self) {
         *self.reference.write() = None;
@@ -86,8 +93,7 @@ impl ClusterClock {
     /// from a majority.
     pub fn compare(&self, mut clocks: Vec<Reading>, voters: usize, of_peer: Option<Reading>) {
         clocks.sort_unstable();
-        // Of two clocks, prefer the earlier one: a job may run late, but not early.
-        let Some(&median) = clocks.get(clocks.len().saturating_sub(1) / 2) else {
+        let Some(median) = lower_median(&clocks) else {
             return;
         };
         // The median is bounded on both sides by a majority, and so by a correct clock.
@@ -103,11 +109,21 @@ impl ClusterClock {
             .filter(|it| it.is_of_majority)
             .map(|it| it.reading);
         let of_majority = is_supported.then_some(median).or(previous).or(of_peer);
+        let lower_bound = self
+            .lower_bound_ms
+            .load(Ordering::Relaxed)
+            .saturating_sub(SKEW_MAX_MS);
+        let plausible = &clocks[clocks.partition_point(|it| it.now_ms() < lower_bound)..];
         *reference = (of_majority.is_some() || clocks.len() > 1).then(|| Reference {
-            reading: of_majority.unwrap_or(median),
+            reading: of_majority.or(lower_median(plausible)).unwrap_or(median),
             is_of_majority: of_majority.is_some(),
         });
     }
+}
+
+/// Of two clocks, prefers the earlier one, by which a waiting job runs late instead of early.
+fn lower_median(sorted: &[Reading]) -> Option<Reading> {
+    sorted.get(sorted.len().saturating_sub(1) / 2).copied()
 }
 
 #[cfg(test)]
@@ -124,6 +140,7 @@ mod tests {
         let local = 10 * DAY;
         simulate(Arc::new(local.cast_unsigned().into()));
         let clock = ClusterClock::default();
+        clock.set_lower_bound((local - 2 * DAY).cast_unsigned());
         rounds.map(|(clocks, of_peer)| {
             clock.compare(
                 clocks.iter().copied().map(Reading).collect(),
@@ -156,6 +173,15 @@ mod tests {
     #[test]
     fn a_restarted_member_adopts_the_time_that_a_peer_kept() {
         assert_eq!(offsets([(&[0, DAY], Some(DAY))]), [DAY]);
+    }
+
+    #[test]
+    fn only_a_majority_can_set_the_time_before_the_saved_one() {
+        let past = -3 * DAY;
+        assert_eq!(
+            offsets([(&[0, past], None), (&[0, past, past], None)]),
+            [0, past]
+        );
     }
 
     #[test]

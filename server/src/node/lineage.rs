@@ -1,6 +1,7 @@
 //! Derives this member's [`Lineage`] from its data, and acts on a conflict with a peer's.
 
-use std::io;
+use std::path::Path;
+use std::{fs, io};
 
 use baton_proto::log::Command;
 use baton_proto::log::command::Op;
@@ -48,6 +49,14 @@ pub(super) fn recover(
     Ok(lineage)
 }
 
+/// Fails if this member was found to belong to a twin. Otherwise each restart would accept writes until the survivor dials it.
+pub(super) fn check_twin_marker(path: Option<&Path>) -> io::Result<()> {
+    match path.map(fs::read_to_string) {
+        Some(Ok(why)) if !why.is_empty() => Err(io::Error::other(why)),
+        _ => Ok(()),
+    }
+}
+
 /// Adds what the applied state shows.
 pub(super) fn update(lineage: &mut Lineage, identity: &Identity, state: &State) {
     let has_served = |id: &u64| state.member_version(*id).is_some();
@@ -61,10 +70,10 @@ pub(super) fn update(lineage: &mut Lineage, identity: &Identity, state: &State) 
 }
 
 /// Refuses a stream whose lineage conflicts with this member's. Stops this member if it is the one that has lost its data.
-pub(super) fn check(core: &Core, hello: &Hello) -> io::Result<()> {
+pub(super) fn check(core: &Core, hello: &Hello, twin_marker: Option<&Path>) -> io::Result<()> {
     let conflict = core.shared.peers.lineage().lock().conflict(hello);
     let (from, me) = (hello.from, hello.to);
-    let why = match conflict.filter(|_| !planted(Mutant::EmptyMemberVotes)) {
+    let mut why = match conflict.filter(|_| !planted(Mutant::EmptyMemberVotes)) {
         None => return Ok(()),
         Some(LineageConflict::ForeignCaller) => {
             return Err(io::Error::other(format!(
@@ -82,6 +91,12 @@ pub(super) fn check(core: &Core, hello: &Hello) -> io::Result<()> {
              keep the new cluster instead, stop member {from:x} and move its data directory elsewhere"
         ),
     };
+    if let Some(path) = twin_marker.filter(|_| conflict == Some(LineageConflict::Twin)) {
+        why += &format!(", then delete {}", path.display());
+        if let Err(error) = fs::write(path, &why) {
+            tracing::warn!(%error, "cannot mark this data directory as a twin's");
+        }
+    }
     core.shared.raft.fail(why);
     Err(io::Error::other("this member has lost its data"))
 }

@@ -107,6 +107,8 @@ pub struct NodeOptions {
     pub auth: AuthOptions,
     /// Where the state of a diverged member is saved before it is replaced. `None` in simulation.
     pub salvage_dir: Option<PathBuf>,
+    /// The file that keeps a member of a twin cluster from starting again. `None` in simulation.
+    pub twin_marker: Option<PathBuf>,
 }
 
 /// A member's dependencies, which simulation replaces.
@@ -156,6 +158,7 @@ impl Node {
             apply_thread,
             fatal,
         } = parts;
+        lineage::check_twin_marker(options.twin_marker.as_deref())?;
         let identity = options.identity.clone();
         let (me, seed) = (identity.member_id, options.raft.seed);
         let peers = Peers::new(
@@ -243,6 +246,7 @@ impl Node {
             core.clone(),
             Arc::clone(&lessor),
             options.tokens,
+            options.twin_marker,
             background,
             seed ^ 0xacce,
         );

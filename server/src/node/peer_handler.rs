@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub struct Acceptor {
     core: Core,
     lessor: Arc<Lessor>,
     tokens: Arc<ClusterTokens>,
+    twin_marker: Option<Arc<Path>>,
     runtime: Handle,
     /// Runtime for work that would stall the core.
     background: Handle,
@@ -66,6 +68,7 @@ impl Acceptor {
         core: Core,
         lessor: Arc<Lessor>,
         tokens: ClusterTokens,
+        twin_marker: Option<PathBuf>,
         background: Handle,
         seed: u64,
     ) -> Self {
@@ -73,6 +76,7 @@ impl Acceptor {
             core,
             lessor,
             tokens: Arc::new(tokens),
+            twin_marker: twin_marker.map(Arc::from),
             runtime: Handle::current(),
             background,
             seeds: Arc::new(AtomicU64::new(seed)),
@@ -163,7 +167,7 @@ impl Acceptor {
             self.runtime.spawn(peers.clone().relay(hello, stream));
             return Ok(());
         }
-        lineage::check(&self.core, &hello)?;
+        lineage::check(&self.core, &hello, self.twin_marker.as_deref())?;
         if hello.passed_on {
             peers.cannot_connect(hello.from);
         }

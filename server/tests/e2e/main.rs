@@ -39,6 +39,7 @@ mod jobs_waiting;
 mod leases;
 mod lifecycle;
 mod lock_service;
+mod lost_data;
 mod malformed_requests;
 mod members;
 mod nginx;

@@ -8,6 +8,7 @@ mod join_listener;
 mod peer_query;
 mod peer_server;
 mod registry;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +24,7 @@ use crate::api::transport::{ConnectionLimiter, Listener, Server, bind};
 use crate::apply::apply_thread::ApplyThread;
 use crate::base::feature_level;
 use crate::config::{self, Config};
-use crate::core::{Core, Identity};
+use crate::core::Identity;
 use crate::node::{ClusterTokens, Node, NodeOptions, Parts, recovery};
 use crate::peer::GrpcNet;
 use crate::raft::RaftOptions;
@@ -43,7 +44,6 @@ const BASE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Subdirectory of the data directory for diverged states.
 const SALVAGE_DIR: &str = "diverged";
-const SALVAGE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A startup failure. Each message includes the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -306,6 +306,7 @@ pub async fn start(
             configured: config.first_start.token.clone(),
         },
         salvage_dir: Some(config.data_dir.join(SALVAGE_DIR)),
+        twin_marker: Some(config.data_dir.join("member/twin")),
         ..self::options(config, identity, members, rand::random())
     };
     let parts = Parts {
@@ -329,9 +330,16 @@ pub async fn start(
         tracing::warn!(%error, "cannot remove the damaged state store");
     }
     let data_dir = Arc::new(data_dir);
-    tokio::spawn(save_members(Arc::clone(&data_dir), node.core().clone()));
-    tokio::spawn(count_saved_states(
+    tokio::spawn(upkeep::save_members(
+        Arc::clone(&data_dir),
+        node.core().clone(),
+    ));
+    tokio::spawn(upkeep::count_saved_states(
         config.data_dir.join(SALVAGE_DIR),
+        node.core().clone(),
+    ));
+    tokio::spawn(upkeep::persist_cluster_time(
+        config.data_dir.join("member/cluster-time"),
         node.core().clone(),
     ));
     Ok(Member {
@@ -400,6 +408,7 @@ pub fn options(
         metric_names: config.metric_names.clone(),
         auth: config.auth.clone(),
         salvage_dir: None,
+        twin_marker: None,
     }
 }
 
@@ -419,36 +428,6 @@ fn known_members(
         // Compare only the member ID: a restored cluster's ID does not derive from the flags alone.
         Ok(membership) if membership.identity.member_id == found.member_id => membership.members,
         Ok(_) | Err(_) => BTreeMap::new(),
-    }
-}
-
-/// Saves the member list whenever it changes.
-#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
-async fn save_members(data_dir: Arc<DataDir>, core: Core) {
-    let mut members = core.peer_urls();
-    loop {
-        let now = members.borrow_and_update().clone();
-        let data_dir = Arc::clone(&data_dir);
-        let written = tokio::task::spawn_blocking(move || data_dir.save_members(&now)).await;
-        if let Ok(Err(error)) = written {
-            tracing::warn!(%error, "cannot save the list of members");
-        }
-        if members.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Reports the saved diverged states until an operator removes them.
-#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
-async fn count_saved_states(dir: PathBuf, core: Core) {
-    loop {
-        let dir = dir.clone();
-        let count = move || storage::salvage::saved_states(&dir).map_or(0, Iterator::count);
-        if let Ok(count) = tokio::task::spawn_blocking(count).await {
-            core.set_saved_states(count);
-        }
-        tokio::time::sleep(SALVAGE_POLL_INTERVAL).await;
     }
 }
 
