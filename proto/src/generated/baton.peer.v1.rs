@@ -473,6 +473,9 @@ pub struct HealthReport {
     /// Number of diverged states that the member has saved for review.
     #[prost(uint32, tag = "8")]
     pub saved_states: u32,
+    /// The term in which the member is the leader, or 0 if it is not.
+    #[prost(uint64, tag = "9")]
+    pub leader_term: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewRequest {

@@ -201,7 +201,7 @@ impl Core {
 
     /// Forwards a renewal, and hedges it on a second connection if the response is slow. On a lossy link, head-of-line blocking
     /// on the first connection could let a lock expire.
-    async fn forward_renewal(
+    pub(crate) async fn forward_renewal(
         &self,
         leader: u64,
         question: call::Question,

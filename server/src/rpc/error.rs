@@ -118,6 +118,8 @@ pub enum RpcError {
     ResponseEvicted,
     /// This member is unhealthy, and ends its streams.
     OutOfService,
+    /// This member is unhealthy, and did not start the call.
+    RefusedOutOfService,
     QueueFull,
     /// A later part of a PushJobs call failed, with this code and description.
     PartlyPushed(Code, Arc<str>),
@@ -398,7 +400,7 @@ impl RpcError {
                 AlreadyExists,
                 "baton: this request was already applied, but its response is no longer stored",
             ),
-            Self::OutOfService => (
+            Self::OutOfService | Self::RefusedOutOfService => (
                 Unavailable,
                 "baton: this member is unhealthy and out of service: use another endpoint, and see `batonctl status`",
             ),

@@ -1,5 +1,6 @@
 //! Grants, renews and inspects leases on behalf of a client. Followers forward renewals to the leader.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{Caller, GrantLease};
 use baton_proto::peer::{LeaseRemainingRequest, LeaseRenewRequest, call, reply};
 use baton_state_machine::Access;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select};
 use tonic::Status;
 
 use super::error::RpcError;
@@ -70,7 +71,11 @@ impl Renew for Context {
                 let _ = Box::pin(leadership.wait_for(|l| l.leader != 0)).await;
             }
         };
-        self.within_request_timeout(attempts).await
+        let (attempts, fallback) = (pin!(attempts), pin!(self.renew_at_reported_leader(ids)));
+        let first = self
+            .within_request_timeout(select(attempts, fallback))
+            .await?;
+        Ok(first.factor_first().0)
     }
 }
 
@@ -149,6 +154,32 @@ impl Context {
             Box::pin(self.core.read_barrier()).await?;
         }
         ttl().ok_or(RpcError::LeaseNotFound)
+    }
+
+    /// Renews without this member's Raft, which a hung disk blocks. Never returns while this member is in service.
+    async fn renew_at_reported_leader(&self, ids: &[i64]) -> Vec<i64> {
+        let mut reported = self.core.reported_leader();
+        loop {
+            let leader = reported
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|it| *it);
+            if let (Some(leader), Some((&id, more))) = (leader, ids.split_first()) {
+                // With term 0, the leader does not count this member towards the quorum that confirms the renewal.
+                let question = call::Question::LeaseRenew(LeaseRenewRequest {
+                    id,
+                    term: 0,
+                    more_ids: more.to_vec(),
+                });
+                if let Ok(reply::Answer::LeaseRenew(answer)) =
+                    Box::pin(self.core.forward_renewal(leader, question)).await
+                {
+                    return [vec![answer.ttl], answer.more_ttls].concat();
+                }
+            }
+            Box::pin(tokio::time::sleep(RETRY_DELAY)).await;
+        }
     }
 
     async fn renew_at_leader(&self, ids: &[i64]) -> Option<Vec<i64>> {

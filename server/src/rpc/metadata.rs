@@ -59,7 +59,8 @@ pub fn admit<T: 'static>(
     if version.is_some_and(|version| str::from_utf8(version.as_encoded_bytes()).is_err()) {
         return Err(RpcError::InvalidClientApiVersion);
     }
-    if requires_leader(metadata) && status.leader == 0 {
+    // A member is out of service only while its peers have quorum.
+    if requires_leader(metadata) && status.leader == 0 && !core.is_out_of_service() {
         return Err(RpcError::NoLeader);
     }
     let caller = request.extensions().get::<Caller>();
@@ -137,18 +138,15 @@ pub(crate) fn require_leader(metadata: &mut MetadataMap) {
     metadata.insert(REQUIRE_LEADER, MetadataValue::from_static("true"));
 }
 
-/// Returns the error with which a member that is out of service refuses the RPC at `path`. The member still serves operators, and
-/// renewals, which need no disk: a holder may know no other endpoint.
-pub fn out_of_service_refusal(path: &str) -> Option<RpcError> {
-    match path.strip_prefix('/')?.split_once('/')? {
-        ("grpc.health.v1.Health" | "etcdserverpb.Maintenance", _)
-        | (_, "LeaseKeepAlive" | "RenewSession" | "MemberList")
-        | (_, "GetCapabilities" | "GetDiagnostics" | "GetOverview") => None,
-        // etcd's client cancels a watch on "no leader", but resumes it after any other UNAVAILABLE.
-        (_, "Watch") => Some(RpcError::OutOfService),
-        // Clients know that this error had no effect, and retry on another member.
-        _ => Some(RpcError::NoLeader),
-    }
+/// Whether this member refuses the RPC at `path` because it is out of service. The member still serves operators.
+pub fn is_out_of_service_for(core: &Core, path: &str) -> bool {
+    core.is_out_of_service()
+        && match path.rsplit_once('/').unwrap_or_default() {
+            ("/grpc.health.v1.Health" | "/etcdserverpb.Maintenance", _)
+            | (_, "GetCapabilities" | "GetDiagnostics" | "GetOverview" | "MemberList") => false,
+            (_, "LeaseKeepAlive" | "RenewSession") => !core.serves_renewals(),
+            _ => true,
+        }
 }
 
 /// Resolves with the error that must end an open stream: the server is stopping or out of service, or a required leader has been
@@ -164,13 +162,10 @@ pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
         }
     };
     let mut stopping = core.stopping();
-    // Waiting for a change gives a new keepalive stream time to renew its leases.
-    let mut is_out = core.out_of_service();
-    let out_of_service = async { while is_out.changed().await.is_ok() && !*is_out.borrow() {} };
     tokio::select! {
         _ = stopping.wait_for(|stopping| *stopping) => RpcError::Stopped,
         () = leader_lost => RpcError::LeaderLost,
-        () = out_of_service => RpcError::OutOfService,
+        () = core.until_clients_must_leave() => RpcError::OutOfService,
     }
 }
 

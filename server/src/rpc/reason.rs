@@ -118,6 +118,7 @@ impl RpcError {
             Self::PermissionDenied | Self::SessionDenied => Reason::PermissionDenied,
             // Each of these is returned before anything is proposed, or by a state machine that changed nothing.
             Self::NoLeader
+            | Self::RefusedOutOfService
             | Self::NotLeader
             | Self::NotForLearner
             | Self::UnhealthyCluster

@@ -148,3 +148,28 @@ fn a_hung_member_that_the_quorum_needs_reports_the_problem_but_stays_in_service(
         );
     });
 }
+
+#[test]
+fn a_hung_former_leader_renews_sessions_for_a_limited_time() {
+    with_cluster(5, |cluster| async move {
+        let [leader, ..] = under_load(&cluster).await;
+        let mut client = BatonClient::new(serve(&cluster, leader));
+        let opened = client.open_session(OpenSessionRequest::default()).await;
+        let renew = RenewSessionRequest {
+            session: opened.unwrap().into_inner().session,
+        };
+        cluster.disks(leader).hang(true);
+        for _ in 0..60 {
+            timeout(ELECTION, client.renew_session(renew))
+                .await
+                .expect("a prompt response")
+                .unwrap();
+            sleep(ELECTION / 4).await;
+        }
+        sleep(8 * ELECTION).await;
+        assert_eq!(
+            client.renew_session(renew).await.unwrap_err().code(),
+            Code::Unavailable
+        );
+    });
+}

@@ -202,14 +202,27 @@ impl AuthInterceptor {
         }
     }
 
+    /// See [`is_out_of_service_for`](rpc::metadata::is_out_of_service_for). Always false for peers.
+    pub(crate) fn is_out_of_service_for(&self, path: &str) -> bool {
+        let authenticator = self.authenticator.as_ref();
+        authenticator.is_some_and(|it| rpc::metadata::is_out_of_service_for(&it.core, path))
+    }
+
+    /// Resolves when a client's connection must close, because this member is out of service. Never resolves for peers.
+    pub async fn until_clients_must_leave(&self) {
+        match &self.authenticator {
+            Some(authenticator) => authenticator.core.until_clients_must_leave().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Authorizes a call and passes it to its service.
     pub fn dispatch(&self, request: Request<Body>) -> ResponseFuture {
-        let authenticator = self.authenticator.as_ref();
-        if authenticator.is_some_and(|it| it.core.is_out_of_service())
-            && let Some(refusal) = rpc::metadata::out_of_service_refusal(request.uri().path())
-        {
-            return Box::pin(std::future::ready(Ok(Status::from(refusal).into_http())));
+        if self.is_out_of_service_for(request.uri().path()) {
+            let refusal = Status::from(RpcError::RefusedOutOfService);
+            return Box::pin(std::future::ready(Ok(refusal.into_http())));
         }
+        let authenticator = self.authenticator.as_ref();
         let Some(authenticator) =
             authenticator.filter(|authenticator| authenticator.auth.is_enabled())
         else {

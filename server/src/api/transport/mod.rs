@@ -362,8 +362,10 @@ where
                 .extensions_mut()
                 .insert(UpgradeGuard(Arc::new(held)));
         }
-        // The call raced with GOAWAY. REFUSED_STREAM tells the client that it was not executed and is safe to retry elsewhere.
-        if *is_closing.borrow() && is_grpc(&request) {
+        // REFUSED_STREAM tells the client that the call was not executed and is safe to retry elsewhere.
+        let is_refused =
+            *is_closing.borrow() || handlers.routes.is_out_of_service_for(request.uri().path());
+        if is_refused && is_grpc(&request) {
             let refusal = h2::Error::from(h2::Reason::REFUSED_STREAM);
             return Either::Left(ready(Err(refusal)));
         }
@@ -393,6 +395,8 @@ where
         result = connection.as_mut() => return result,
         _ = closing.wait_for(|is_closing| *is_closing) => {}
         () = slot.closing() => {}
+        // A load balancer moves only new connections to another member.
+        () = handlers.routes.until_clients_must_leave(), if protocols.are_for_clients() => {}
     }
     connection.as_mut().graceful_shutdown();
     tokio::select! {

@@ -45,7 +45,8 @@ pub(crate) async fn get(
     let mut overview = pb::Overview {
         version: BATON_VERSION.to_owned(),
         etcd_version: ETCD_VERSION.to_owned(),
-        has_quorum: matches!(barrier, Ok(Ok(()))),
+        // A member is out of service only while its peers have quorum.
+        has_quorum: matches!(barrier, Ok(Ok(()))) || core.is_out_of_service(),
         members,
         store_bytes,
         quota_bytes: core.identity().quota_bytes.unwrap_or(0),
@@ -92,7 +93,10 @@ async fn members(core: &Core) -> (Vec<pb::ClusterMember>, Vec<(u64, HealthReport
     };
     let probes: Vec<_> = members.iter().map(|it| health_of(core, it.id)).collect();
     let replies = join_all(probes).await;
-    let leader = core.raft_status().leader;
+    let leader = core
+        .reported_leader()
+        .borrow()
+        .unwrap_or(core.raft_status().leader);
     let mut reports = Vec::new();
     for (member, report) in members.iter_mut().zip(replies) {
         let reachable = report.is_some();
@@ -126,9 +130,14 @@ fn health_problems(report: &HealthReport) -> Vec<(Kind, Severity, String)> {
     if offset.unsigned_abs() > SKEW_MAX_MS {
         let seconds = Duration::from_millis(offset.unsigned_abs()).as_secs_f64();
         let side = if offset > 0 { "ahead of" } else { "behind" };
-        let rest = format!(
-            "has a clock that is {seconds:.1} s {side} the cluster time: check its time synchronization"
-        );
+        let rest = match report.has_majority_time {
+            true => format!(
+                "has a clock that is {seconds:.1} s {side} the cluster time: check its time synchronization"
+            ),
+            false => format!(
+                "has a clock that is {seconds:.1} s {side} a peer's, and no majority agrees on the time: check all clocks"
+            ),
+        };
         found.push((Kind::ClockSkew, Severity::Warning, rest));
     }
     if report.saved_states > 0 {

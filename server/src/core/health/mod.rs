@@ -1,8 +1,9 @@
 //! Member health: the one definition behind readiness, `batonctl status` and the alerts.
 //!
 //! Each member measures how long it takes to sync, store and apply entries, and compares that with its peers. A stalled member
-//! goes *out of service* if the others form a much faster quorum: it transfers leadership, ends its client streams and refuses
-//! new calls. It still votes and replicates. If all members are slow, none leaves, so leadership does not flap.
+//! goes *out of service* if the others form a much faster quorum: it transfers leadership, ends its client streams and
+//! connections, and refuses new calls. It still votes and replicates. If all members are slow, none leaves, so leadership does not
+//! flap.
 //!
 //! Nothing here waits for the disk, for Raft or for the state's lock.
 
@@ -17,7 +18,7 @@ use std::time::Duration;
 use baton_proto::peer::HealthReport;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Core;
 use super::overload::BULK_FLUSH_BYTES;
@@ -33,6 +34,9 @@ const THRESHOLD_MIN: Duration = Duration::from_secs(2);
 const SAMPLES_PER_THRESHOLD: u32 = 20;
 /// A peer can replace a stalled member if the peer is this many times faster.
 const SPEEDUP_MIN: u32 = 4;
+/// Thresholds for which a member that is out of service still renews leases, so that a holder with no other endpoint survives a
+/// brief stall. Such a client can neither release a lock nor learn of a grant, so renewing forever would block other clients.
+const RENEWAL_THRESHOLDS: u32 = 10;
 
 #[derive(Default)]
 pub(crate) struct Health {
@@ -40,6 +44,8 @@ pub(crate) struct Health {
     /// Recent reports by member ID.
     probes: Mutex<BTreeMap<u64, Probe>>,
     is_out_of_service: watch::Sender<bool>,
+    /// See [`Core::reported_leader`].
+    reported_leader: watch::Sender<Option<u64>>,
     clock: ClusterClock,
     saved_states: AtomicU32,
 }
@@ -60,9 +66,32 @@ impl Core {
         self.shared.health.is_out_of_service.subscribe()
     }
 
+    /// Resolves when this member goes out of service, or within a few seconds if it already is. The delay gives a new connection
+    /// time to renew its leases.
+    pub async fn until_clients_must_leave(&self) {
+        let mut is_out = self.out_of_service();
+        while is_out.changed().await.is_ok() && !*is_out.borrow() {}
+        // During a leadership transfer, the other members would refuse a client that requires a leader.
+        let mut leader = self.reported_leader();
+        let limit = self.identity().election_timeout;
+        let _ = Box::pin(timeout(limit, leader.wait_for(Option::is_some))).await;
+    }
+
+    /// Whether this member is in service, or has only just gone out of service.
+    pub fn serves_renewals(&self) -> bool {
+        self.shared.health.verdict.lock().out_of_service_for
+            < RENEWAL_THRESHOLDS * self.stall_threshold()
+    }
+
+    /// Watches the peer that reports itself as the leader, while this member is out of service. Raft learns of a new leader only
+    /// once the new term is on disk.
+    pub(crate) fn reported_leader(&self) -> watch::Receiver<Option<u64>> {
+        self.shared.health.reported_leader.subscribe()
+    }
+
     /// Returns this member's health.
     pub fn health_report(&self) -> HealthReport {
-        let health = &self.shared.health;
+        let (health, view) = (&self.shared.health, self.view());
         let verdict = health.verdict.lock();
         HealthReport {
             clock_ms: millis(unix_time()).cast_signed(),
@@ -77,6 +106,7 @@ impl Core {
                 .map_or(0, millis),
             problem: verdict.cause.map_or("", Stage::problem).to_owned(),
             is_out_of_service: verdict.is_out_of_service,
+            leader_term: if view.leads { view.term } else { 0 },
             saved_states: health.saved_states.load(Ordering::Relaxed),
         }
     }
@@ -146,6 +176,17 @@ impl Core {
             let faster: BTreeSet<u64> = faster.map(|(id, _)| *id).collect();
             shared.raft.is_quorum(&faster) && !planted(Mutant::StalledMemberServes)
         });
+        let terms = probes
+            .iter()
+            .map(|(id, probe)| (probe.report.leader_term, *id));
+        let newest = terms
+            .max()
+            .filter(|(term, _)| *term > 0 && verdict.is_out_of_service);
+        let leader = newest.map(|(_, id)| id);
+        shared
+            .health
+            .reported_leader
+            .send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
     async fn shed_leadership(&self) {

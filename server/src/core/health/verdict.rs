@@ -47,6 +47,7 @@ pub(super) struct Verdict {
     /// The stage that makes the member unhealthy.
     pub cause: Option<Stage>,
     pub is_out_of_service: bool,
+    pub out_of_service_for: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -94,6 +95,10 @@ impl Verdict {
         let is_suspect = stalled.is_some() && self.grace.is_zero() || self.is_out_of_service;
         self.is_out_of_service =
             is_suspect && self.stall.is_some_and(|it| is_replaceable(it.delay));
+        self.out_of_service_for = match self.is_out_of_service {
+            true => self.out_of_service_for + elapsed,
+            false => Duration::ZERO,
+        };
         let is_unhealthy =
             |stall: &Stall| self.is_out_of_service || stall.delay >= ALONE_FACTOR * threshold;
         self.cause = self.stall.filter(is_unhealthy).map(|stall| stall.stage);
