@@ -42,6 +42,11 @@ use crate::tls::Tls;
 /// Interval for returning freed memory to the OS.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Number of connections that a stopping member closes at once.
+const DRAIN_CONNECTIONS: usize = 100;
+/// Maximum wait for the other connections to move. It exceeds the renewal interval of a session with the default TTL.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Exit code for an invalid command line.
 const EXIT_USAGE: u8 = 2;
 
@@ -419,6 +424,9 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     // Keep serving clients until a new leader can take their requests, then let in-flight requests finish.
     member.node.hand_over().await;
     clients.begin_shutdown();
+    if *stop_requested.borrow() && !*differs.borrow() && member.node.core().voters().len() > 1 {
+        drain(&handlers.limiter).await;
+    }
     services.begin_shutdown();
     member.stop().await;
     clients.stop().await;
@@ -502,6 +510,17 @@ fn watch_signals(threads: &Threads, process: &Process) -> watch::Receiver<bool> 
         }
     });
     stop_requested
+}
+
+/// Keeps streams open while many clients remain, each of which fails over at its next call. If they all reconnected at once, their
+/// TLS handshakes could delay their renewals past the deadline.
+async fn drain(limiter: &ConnectionLimiter) {
+    let drained = async {
+        while limiter.connections() > DRAIN_CONNECTIONS {
+            tokio::time::sleep(DRAIN_TIMEOUT / 100).await;
+        }
+    };
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, drained).await;
 }
 
 /// Binds the client listeners. If there are dedicated HTTP listeners, the others serve only gRPC.

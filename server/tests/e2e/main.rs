@@ -12,6 +12,7 @@ mod dev_cluster;
 mod dev_mode;
 mod disaster_recovery;
 mod discovery;
+mod drain;
 mod durability;
 mod election_service;
 mod error_reasons;

@@ -123,6 +123,11 @@ impl ConnectionLimiter {
         Ok(Self::within(limit))
     }
 
+    /// Returns the number of open connections, including those of peers.
+    pub fn connections(&self) -> usize {
+        self.shared.table.lock().connections.len()
+    }
+
     /// Creates a limiter for a process that may open `limit` files.
     pub(super) fn within(limit: u64) -> Self {
         let end = limit - RESERVED_MAX.min(limit / 2);

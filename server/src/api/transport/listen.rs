@@ -20,8 +20,8 @@ use crate::base::ack_timeout::ConnectionAckTimeout;
 use crate::base::platform;
 use crate::config::Url;
 
-/// Length of the accept queue.
-const BACKLOG: i32 = 1024;
+/// Length of the accept queue, which the kernel caps at `somaxconn`. When a member fails, all its clients arrive at once.
+const BACKLOG: i32 = 65_535;
 /// Idle time before the first TCP keepalive probe, and the interval between probes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
