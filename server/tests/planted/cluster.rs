@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::log::{Caller, LogId, Publish, Vote};
+use baton_proto::log::{Caller, LogId, Vote};
 use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{Call, Frame, Hello, Purpose, VoteRequest, call, frame, reply};
 use baton_state_machine::KeyRange;
@@ -442,18 +442,7 @@ fn a_cancelled_waiter_leaves_no_key_behind() {
 
 /// Publishes all members, and waits until the cluster has been stable long enough to accept membership changes.
 async fn stabilize(cluster: &Cluster) {
-    for (id, core) in cluster.cores() {
-        let options = cluster.options(id, 0);
-        let publish = Publish {
-            member_id: id,
-            name: options.name,
-            client_urls: options.client_urls,
-            version: options.version,
-        };
-        core.propose(INTERNAL_CALLER, publish)
-            .await
-            .expect("the member is published");
-    }
+    cluster.publish_all().await;
     tokio::time::sleep(6 * ELECTION).await;
 }
 
