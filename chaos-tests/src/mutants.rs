@@ -191,7 +191,7 @@ trials! {
     "renewal-skipped": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
     "stream-releases": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
     "watermark-ignored": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
-    "early-release-ignored": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs starting with 1;
+    "early-release-ignored": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs starting with 3;
     "retry-acquires": Simulation, 1 members, [Sessions], caught by ["sessions"] in 4 runs;
     "shard-deadline-ignored": Simulation, 1 members, [Shards], caught by ["shards"] in 4 runs;
     "shard-token-stale": Simulation, 1 members, [Shards], caught by ["shard tokens"] in 4 runs;
