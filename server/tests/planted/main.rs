@@ -18,8 +18,6 @@ use batond::base::chaos::{Mutant, plant};
 use batond::node::sim::runtime;
 use parking_lot::Mutex;
 
-use crate::sim_cluster::{Cluster, MEMBERS};
-
 /// Serializes the tests, because the active mutant and the armed failpoints are global to the process.
 static SERIAL: Mutex<()> = Mutex::new(());
 
@@ -47,11 +45,4 @@ fn is_broken_by(mutant: Mutant, holds: impl Fn() -> bool) {
 /// Runs `future` on a clock that advances only while all tasks wait for timers.
 fn with_paused_clock<T>(future: impl Future<Output = T>) -> T {
     runtime(0).block_on(future)
-}
-
-/// Has every member publish its feature level, which authentication and sessions need.
-async fn publish_feature_levels(cluster: &Cluster) {
-    for id in 1..=MEMBERS {
-        cluster.publish(&cluster.options(id, 1)).await;
-    }
 }

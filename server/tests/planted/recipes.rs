@@ -10,8 +10,8 @@ use batond::base::chaos::Mutant;
 use tokio::time::timeout;
 use tonic::{Request, Streaming};
 
+use crate::is_broken_by;
 use crate::sim_cluster::{serve, with_cluster, with_simulated_clock};
-use crate::{is_broken_by, publish_feature_levels};
 
 async fn until_held(stream: &mut Streaming<HoldResponse>) {
     loop {
@@ -47,7 +47,7 @@ fn an_open_hold_stream_excludes_a_rival_beyond_its_ttl() {
 fn a_retried_push_adds_one_job() {
     is_broken_by(Mutant::CallRepeated, || {
         with_cluster(1, async |cluster| {
-            publish_feature_levels(&cluster).await;
+            cluster.publish_all().await;
             let mut baton = BatonClient::new(serve(&cluster, cluster.leader()));
             let mut push = async || {
                 let mut request = Request::new(PushJobRequest {

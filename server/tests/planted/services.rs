@@ -14,8 +14,8 @@ use batond::api::grpc::AuthInterceptor;
 use batond::base::chaos::Mutant;
 use tonic::Streaming;
 
+use crate::is_broken_by;
 use crate::sim_cluster::{MEMBERS, services, with_cluster};
-use crate::{is_broken_by, publish_feature_levels};
 
 fn put(key: &str, value: Vec<u8>) -> pb::PutRequest {
     pb::PutRequest {
@@ -170,7 +170,7 @@ fn an_observer_sees_every_leader() {
 fn a_watch_is_cancelled_when_its_permission_is_revoked() {
     is_broken_by(Mutant::WatchOutlivesRight, || {
         with_cluster(1, |cluster| async move {
-            publish_feature_levels(&cluster).await;
+            cluster.publish_all().await;
             let routes = services(&cluster, cluster.leader());
             let mut auth = AuthClient::new(routes.clone());
             let (user, role) = ("root".to_owned(), "root".to_owned());

@@ -12,8 +12,8 @@ use batond::base::chaos::Mutant;
 use tokio::time::sleep;
 use tonic::Status;
 
+use crate::is_broken_by;
 use crate::sim_cluster::{MEMBERS, serve, with_cluster};
-use crate::{is_broken_by, publish_feature_levels};
 
 const TTL: Duration = Duration::from_secs(3);
 
@@ -44,7 +44,7 @@ impl Session {
 /// Runs `scenario` with a new session on a follower.
 fn with_session(scenario: impl AsyncFnOnce(Session) -> bool) -> bool {
     with_cluster(1, |cluster| async move {
-        publish_feature_levels(&cluster).await;
+        cluster.publish_all().await;
         let mut baton = BatonClient::new(serve(&cluster, cluster.leader() % MEMBERS + 1));
         let request = pb::OpenSessionRequest {
             ttl_ms: TTL.as_millis() as u32,
