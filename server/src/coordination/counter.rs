@@ -4,7 +4,7 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::counter::{self, CounterError};
 
-use super::dedup::with_note;
+use super::common::dedup::with_note;
 use super::{Coordinator, check_segment, read};
 use crate::rpc::error::RpcError;
 

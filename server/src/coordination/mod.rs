@@ -1,37 +1,21 @@
-//! Server-side recipes: locks, elections, semaphores, shard groups, job queues, counters, barriers and service discovery.
+//! Server-side recipes, one module each. `sessions` acquires the resources of the other recipes, `inspect` reports on them, and
+//! `common` has the tools that they share.
 
-pub(crate) mod acquire;
-pub(crate) mod barrier;
-pub(crate) mod client_session;
+pub(crate) mod barriers;
+mod common;
+pub(crate) mod config;
 pub(crate) mod counter;
-pub(crate) mod deadlock;
-pub(crate) mod dedup;
 pub(crate) mod discovery;
-pub(crate) mod duplicate_calls;
-mod events;
-pub(crate) mod follow;
-pub(crate) mod history;
-pub(crate) mod hold;
-pub(crate) mod holders;
+pub(crate) mod elections;
 pub(crate) mod inspect;
 pub(crate) mod job_queue;
-pub(crate) mod latch;
-pub(crate) mod leader;
-pub(crate) mod leader_stream;
-pub(crate) mod monitoring;
-pub(crate) mod observe;
-pub(crate) mod permission;
-pub(crate) mod presence;
+pub mod locks;
 pub(crate) mod quotas;
 pub(crate) mod rate_limiter;
-mod release_requests;
-pub(crate) mod retention;
 pub(crate) mod run_once;
 pub(crate) mod schedule;
-pub(crate) mod session;
+pub(crate) mod sessions;
 pub(crate) mod shards;
-pub mod wait_queue;
-pub(crate) mod write_guards;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +34,7 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::validate::{check_unreserved, check_unreserved_lock};
 use job_queue::JobQueues;
-use wait_queue::WaitQueues;
+use locks::wait_queue::WaitQueues;
 
 /// The state that a member's recipe calls share. Cloning is cheap.
 #[derive(Clone)]
@@ -60,7 +44,7 @@ pub(crate) struct Coordinator {
     pub rate_limiters: Arc<rate_limiter::RateLimiters>,
     pub job_queues: Arc<JobQueues>,
     surveys: Arc<inspect::SurveyCache>,
-    pub process: Option<Arc<monitoring::ProcessInfo>>,
+    pub process: Option<Arc<inspect::monitoring::ProcessInfo>>,
 }
 
 impl Coordinator {

@@ -9,8 +9,9 @@ use baton_recipes_core::{name, run_once};
 use baton_state_machine::{KeyRange, Remembered, Response};
 use bytes::Bytes;
 
-use super::events::Events;
-use super::wait_queue::{ChangeListener, first_created};
+use super::common::ChangeListener;
+use super::common::events::Events;
+use super::locks::wait_queue::first_created;
 use super::{Coordinator, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;

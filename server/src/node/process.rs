@@ -30,7 +30,7 @@ use crate::api::v2::{self, V2};
 use crate::base::core_thread::pausable;
 use crate::base::{memory, platform};
 use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
-use crate::coordination::monitoring::ProcessInfo;
+use crate::coordination::inspect::monitoring::ProcessInfo;
 use crate::core::Core;
 use crate::maintenance::corruption_check::kv_hash;
 use crate::node::{REMOVED_MEMBER_ERROR, REMOVED_MEMBER_HELP};

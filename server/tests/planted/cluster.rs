@@ -10,7 +10,7 @@ use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{Call, Frame, Hello, Purpose, VoteRequest, call, frame, reply};
 use baton_state_machine::KeyRange;
 use batond::base::chaos::{Mutant, Point, plant, simulate};
-use batond::coordination::wait_queue::{Position, WaitError, WaitQueues, Waiter};
+use batond::coordination::locks::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond::core::Core;
 use batond::core::proposal::INTERNAL_CALLER;
 use batond::node::NodeOptions;

@@ -12,7 +12,7 @@ use batond::api::grpc::AuthInterceptor;
 use batond::api::grpc::Services;
 use batond::base::clock;
 use batond::config::{self, Action, Config};
-use batond::coordination::wait_queue::WaitQueues;
+use batond::coordination::locks::wait_queue::WaitQueues;
 use batond::core::Core;
 use batond::node::sim::{Disks, SimNet, options, runtime, start};
 use batond::node::{Node, NodeOptions};

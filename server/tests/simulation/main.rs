@@ -28,7 +28,7 @@ use baton_proto::v3electionpb::{LeaderRequest, LeaderResponse};
 use baton_recipes_core::wait_queue::txn::delete_if_created;
 use baton_state_machine::{RowChange, Table};
 use batond::api::grpc::AuthInterceptor;
-use batond::coordination::wait_queue::{Position, WaitError, WaitQueues, Waiter};
+use batond::coordination::locks::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond::core::Core;
 use batond::core::proposal::INTERNAL_CALLER;
 use batond::node::sim::{self, Disks, SimNet};

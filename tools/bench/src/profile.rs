@@ -62,7 +62,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
             "baton_state_machine",
             "batond::apply",
             "batond::watch",
-            "batond::coordination::wait_queue",
+            "batond::coordination::locks::wait_queue",
         ],
     ),
     ("Services and connections", &["batond"]),

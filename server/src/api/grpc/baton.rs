@@ -14,12 +14,16 @@ use tonic::{Request, Response, Status};
 use super::capabilities;
 use crate::base::ack_timeout::AckTimeout;
 use crate::base::core_thread::pausable;
-use crate::coordination::client_session::binding;
-use crate::coordination::hold::Hold;
+use crate::coordination::barriers::{barrier, latch};
+use crate::coordination::discovery::directory;
+use crate::coordination::elections::observe;
 use crate::coordination::job_queue::{Queue, manage, poll, visibility};
+use crate::coordination::locks::{history, write_guards};
+use crate::coordination::sessions::hold::Hold;
+use crate::coordination::sessions::{self, binding};
 use crate::coordination::{
-    Coordinator, barrier, check_segment, client_session, counter, discovery, follow, history,
-    inspect, latch, leader_stream, quotas, rate_limiter, run_once, schedule, shards, write_guards,
+    Coordinator, check_segment, config, counter, inspect, quotas, rate_limiter, run_once, schedule,
+    shards,
 };
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
@@ -114,7 +118,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::OpenSessionResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
         let token = binding::token_hash(&request);
-        let call = client_session::open(&self.coordinator, &caller, token, request.into_inner());
+        let call = sessions::open(&self.coordinator, &caller, token, request.into_inner());
         Ok(Response::new(call.await?))
     }
 
@@ -125,7 +129,7 @@ impl pb::baton_server::Baton for Baton {
         let caller = self.coordinator.rpc.admit(&request)?;
         binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
         let token = binding::token_hash(&request);
-        let call = client_session::renew(&self.coordinator, &caller, token, request.into_inner());
+        let call = sessions::renew(&self.coordinator, &caller, token, request.into_inner());
         Ok(Response::new(call.await?))
     }
 
@@ -135,7 +139,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::CloseSessionResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
         binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
-        let call = client_session::close(&self.coordinator, &caller, request.into_inner());
+        let call = sessions::close(&self.coordinator, &caller, request.into_inner());
         Ok(Response::new(call.await?))
     }
 
@@ -144,7 +148,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::AcquireRequest>,
     ) -> Result<Response<pb::HoldStatus>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
-        let call = client_session::acquire(&self.coordinator, &caller, request.into_inner());
+        let call = sessions::acquire(&self.coordinator, &caller, request.into_inner());
         Ok(Response::new(call.await?))
     }
 
@@ -154,7 +158,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::ReleaseHoldResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
         binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
-        let call = client_session::release(&self.coordinator, &caller, request.into_inner());
+        let call = sessions::release(&self.coordinator, &caller, request.into_inner());
         Ok(Response::new(call.await?))
     }
 
@@ -168,7 +172,7 @@ impl pb::baton_server::Baton for Baton {
         metadata::require_leader(request.metadata_mut());
         let (coordinator, caller, end) = self.streaming(&request)?;
         binding::authorize(&self.coordinator, &request, request.get_ref().session)?;
-        Ok(spawn_stream!(end, |responses| client_session::watch(
+        Ok(spawn_stream!(end, |responses| sessions::watch(
             &coordinator,
             &caller,
             request.into_inner(),
@@ -183,7 +187,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ObserveElectionRequest>,
     ) -> Result<Response<Self::ObserveElectionStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        Ok(spawn_stream!(end, |responses| leader_stream::observe(
+        Ok(spawn_stream!(end, |responses| observe::observe(
             &coordinator,
             &caller,
             request.into_inner(),
@@ -457,7 +461,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::FindServiceRequest>,
     ) -> Result<Response<pb::FindServiceResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
-        let service = discovery::service(request.into_inner().service)?;
+        let service = directory::service(request.into_inner().service)?;
         Ok(Response::new(
             service.list(&self.coordinator, &caller).await?,
         ))
@@ -470,7 +474,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::FindServiceRequest>,
     ) -> Result<Response<Self::WatchServiceStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        let service = discovery::service(request.into_inner().service)?;
+        let service = directory::service(request.into_inner().service)?;
         Ok(spawn_stream!(end, |responses| service.watch(
             &coordinator,
             &caller,
@@ -483,7 +487,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ListGroupRequest>,
     ) -> Result<Response<pb::ListGroupResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
-        let group = discovery::group(request.into_inner().group)?;
+        let group = directory::group(request.into_inner().group)?;
         Ok(Response::new(group.list(&self.coordinator, &caller).await?))
     }
 
@@ -494,7 +498,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ListGroupRequest>,
     ) -> Result<Response<Self::WatchGroupStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        let group = discovery::group(request.into_inner().group)?;
+        let group = directory::group(request.into_inner().group)?;
         Ok(spawn_stream!(end, |responses| group.watch(
             &coordinator,
             &caller,
@@ -509,7 +513,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::FindServiceRequest>,
     ) -> Result<Response<Self::WatchServiceChangesStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        let service = discovery::service(request.into_inner().service)?;
+        let service = directory::service(request.into_inner().service)?;
         Ok(spawn_stream!(end, |responses| service.watch_changes(
             &coordinator,
             &caller,
@@ -524,7 +528,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ListGroupRequest>,
     ) -> Result<Response<Self::WatchGroupChangesStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        let group = discovery::group(request.into_inner().group)?;
+        let group = directory::group(request.into_inner().group)?;
         Ok(spawn_stream!(end, |responses| group.watch_changes(
             &coordinator,
             &caller,
@@ -982,7 +986,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
         let prefix = request.into_inner().prefix;
-        Ok(spawn_stream!(end, |responses| follow::follow(
+        Ok(spawn_stream!(end, |responses| config::follow(
             &coordinator,
             &caller,
             &prefix,

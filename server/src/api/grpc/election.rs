@@ -10,9 +10,9 @@ use baton_state_machine::KeyRange;
 use tonic::{Request, Response, Status};
 
 use crate::coordination::Coordinator;
-use crate::coordination::acquire::Kind;
-use crate::coordination::observe::{self, Leaders};
-use crate::coordination::wait_queue;
+use crate::coordination::elections::etcd_observe::{self, Leaders};
+use crate::coordination::locks::metrics::Kind;
+use crate::coordination::locks::wait_queue;
 use crate::core::admission::txn_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -150,7 +150,7 @@ impl pb::election_server::Election for Election {
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let name = &request.get_ref().name;
         check_unreserved(name)?;
-        Ok(Response::new(observe::leaders(
+        Ok(Response::new(etcd_observe::leaders(
             self.coordinator.clone(),
             caller,
             name,

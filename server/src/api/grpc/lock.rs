@@ -11,7 +11,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use crate::coordination::Coordinator;
-use crate::coordination::acquire::Kind;
+use crate::coordination::locks::metrics::Kind;
 
 use crate::rpc::error::RpcError;
 use crate::rpc::header;

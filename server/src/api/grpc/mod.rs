@@ -36,7 +36,7 @@ use tonic_health::server::HealthReporter;
 use crate::apply::lessor::Lessor;
 use crate::auth::Auth;
 use crate::coordination::Coordinator;
-use crate::coordination::monitoring::ProcessInfo;
+use crate::coordination::inspect::monitoring::ProcessInfo;
 use crate::core::Core;
 use crate::rpc::{Context, Limits};
 

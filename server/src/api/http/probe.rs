@@ -4,7 +4,7 @@ use http::StatusCode;
 
 use super::{Probe, error};
 use crate::api::grpc::Services;
-use crate::coordination::monitoring::scrape_values;
+use crate::coordination::inspect::monitoring::scrape_values;
 use crate::rpc::error::RpcError;
 
 impl Probe {

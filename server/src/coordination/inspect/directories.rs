@@ -13,11 +13,11 @@ use baton_recipes_core::txn;
 use bytes::Bytes;
 use tokio::task::consume_budget;
 
-use super::page::{Filter, Page, visit};
 use super::resource;
 use super::viewer::Viewer;
-use crate::coordination::dedup::with_note;
-use crate::coordination::discovery::Entry;
+use crate::coordination::common::dedup::with_note;
+use crate::coordination::common::page::{Filter, Page, visit};
+use crate::coordination::discovery::directory::Entry;
 use crate::coordination::{Coordinator, check_name, read};
 use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;

@@ -13,11 +13,11 @@ use baton_recipes_core::wait_queue::{Position, keys, semaphore};
 use baton_state_machine::KeyRange;
 use bytes::Bytes;
 
-use super::page::read;
 use super::resource;
 use crate::coordination::Coordinator;
-use crate::coordination::holders::QueueSnapshot;
-use crate::coordination::wait_queue::{Actor, first_created, limit_of};
+use crate::coordination::common::page::read;
+use crate::coordination::locks::status::QueueSnapshot;
+use crate::coordination::locks::wait_queue::{Actor, first_created, limit_of};
 use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 

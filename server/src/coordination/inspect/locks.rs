@@ -12,12 +12,12 @@ use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 
 use super::lock_status::{LockStatus, Usage, WaitQueue};
-use super::page::{Filter, Page, invalid_cursor};
 use super::viewer::Viewer;
 use super::{resource, waits};
 use crate::base::clock::millis;
 use crate::coordination::Coordinator;
-use crate::coordination::holders::{QueueName, place_of};
+use crate::coordination::common::page::{Filter, Page, invalid_cursor};
+use crate::coordination::locks::status::{QueueName, place_of};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 

@@ -8,8 +8,8 @@ pub(crate) mod directories;
 mod leased_key;
 mod lock_status;
 pub(crate) mod locks;
+pub(crate) mod monitoring;
 pub(crate) mod overview;
-mod page;
 mod problems;
 mod resource;
 pub(crate) mod sessions;
@@ -18,5 +18,4 @@ mod viewer;
 pub(crate) mod waits;
 
 pub(crate) use lock_status::LockStatus;
-pub(crate) use page::Filter;
 pub(crate) use survey::{Survey, SurveyCache};

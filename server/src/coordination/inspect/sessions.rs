@@ -13,11 +13,11 @@ use tokio::task::consume_budget;
 
 use super::directories::instance_at;
 use super::leased_key::LeasedKey;
-use super::page::{Filter, invalid_cursor};
 use super::resource;
 use super::viewer::Viewer;
 use crate::coordination::Coordinator;
-use crate::coordination::wait_queue::WaitError;
+use crate::coordination::common::page::{Filter, invalid_cursor};
+use crate::coordination::locks::wait_queue::WaitError;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of uses of a session in a list, and in its description.

@@ -18,7 +18,7 @@ use super::directories::classify;
 use super::leased_key::LeasedKey;
 use super::lock_status::{LockStatus, WaitQueue};
 use crate::base::core_thread;
-use crate::coordination::wait_queue::AllWaits;
+use crate::coordination::locks::wait_queue::AllWaits;
 use crate::coordination::{Coordinator, job_queue, schedule, shards};
 use crate::core::Core;
 use crate::rpc::error::RpcError;

@@ -13,11 +13,11 @@ use futures_util::future::join_all;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use super::page::{Filter, visit};
 use super::resource::keys_of;
 use crate::base::clock::millis;
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
+use crate::coordination::common::page::{Filter, visit};
 use crate::core::Core;
 use crate::rpc::error::RpcError;
 

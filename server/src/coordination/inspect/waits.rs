@@ -9,7 +9,7 @@ use baton_proto::v1 as pb;
 use super::resource;
 use super::viewer::Viewer;
 use crate::coordination::Coordinator;
-use crate::coordination::wait_queue::{Actor, AllWaits, Wait};
+use crate::coordination::locks::wait_queue::{Actor, AllWaits, Wait};
 use crate::rpc::error::RpcError;
 
 pub(crate) async fn graph(

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::detached::Detached;
 use super::queue::{Queue, read_state};
 use crate::coordination::Coordinator;
-use crate::coordination::wait_queue::{self, KeyRef};
+use crate::coordination::locks::wait_queue::{self, KeyRef};
 use crate::core::Committed;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;

@@ -8,7 +8,7 @@ use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discar
 
 use super::manage;
 use super::queue::Queue;
-use crate::coordination::dedup::{after_partial_effect, part, with_note};
+use crate::coordination::common::dedup::{after_partial_effect, part, with_note};
 use crate::coordination::{Coordinator, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;

@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::queue::{Queue, random, read_state, without_id};
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::with_note;
+use crate::coordination::common::dedup::with_note;
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 

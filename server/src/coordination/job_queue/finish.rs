@@ -18,7 +18,7 @@ use super::step::{Room, has_steps};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::{after_partial_effect, part};
+use crate::coordination::common::dedup::{after_partial_effect, part};
 use crate::rpc::error::RpcError;
 
 /// The outcome of acknowledgements.

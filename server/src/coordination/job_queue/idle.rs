@@ -23,7 +23,8 @@ use tokio::time::{Instant, sleep_until};
 use super::claim::Claimed;
 use super::queue::{Queue, now, read_state};
 use crate::coordination::Coordinator;
-use crate::coordination::wait_queue::{ChangeListener, Waiter};
+use crate::coordination::common::ChangeListener;
+use crate::coordination::locks::wait_queue::Waiter;
 use crate::rpc::error::RpcError;
 
 /// The create revision of a worker's key, and a number that distinguishes calls that share the key.

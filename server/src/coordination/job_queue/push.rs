@@ -14,7 +14,7 @@ use super::queue::{Queue, now, read_state};
 use super::step::has_steps;
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::{after_partial_effect, part};
+use crate::coordination::common::dedup::{after_partial_effect, part};
 use crate::rpc::error::RpcError;
 
 /// Upper bound on the number of times that a job's transaction repeats the queue, group and key of the job.

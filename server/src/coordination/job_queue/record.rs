@@ -5,7 +5,7 @@ use baton_state_machine::Response;
 use prost::Message;
 
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::part;
+use crate::coordination::common::dedup::part;
 use crate::rpc::error::RpcError;
 
 /// The note of a transaction that records [`Record::Abandoned`]. No lease has this ID.

@@ -9,7 +9,7 @@ use prost::Message;
 use super::queue::{Queue, now, random};
 use crate::base::{core_thread, feature_level};
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::with_note;
+use crate::coordination::common::dedup::with_note;
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::queue::Queue;
 use crate::base::clock::uptime;
 use crate::coordination::Coordinator;
-use crate::coordination::session::{Session, millis};
+use crate::coordination::common::lease::{Session, millis};
 use crate::rpc::error::RpcError;
 
 /// Default visibility timeout.

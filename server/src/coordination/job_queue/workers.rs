@@ -10,7 +10,7 @@ use baton_recipes_core::txn::response::pairs;
 use super::queue::Queue;
 use crate::base::clock::millis;
 use crate::coordination::Coordinator;
-use crate::coordination::holders::place_of;
+use crate::coordination::locks::status::place_of;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Coordinator;
-use super::dedup::with_note;
+use super::common::dedup::with_note;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::stream_end;
 pub(crate) use dispatcher::RateLimiters;

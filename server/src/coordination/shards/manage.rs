@@ -13,7 +13,7 @@ use tokio::task::consume_budget;
 
 use super::{config_of, existing_config, owner_of, summary};
 use crate::base::feature_level::WITH_SESSIONS;
-use crate::coordination::dedup::with_note;
+use crate::coordination::common::dedup::with_note;
 use crate::coordination::{Coordinator, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;

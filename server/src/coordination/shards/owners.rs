@@ -8,8 +8,8 @@ use baton_recipes_core::shards::{self, Key, Keys};
 use baton_state_machine::KeyRange;
 
 use super::{config_of, existing_config, owner_of};
-use crate::coordination::discovery::{Directory, Entry};
-use crate::coordination::wait_queue::first_created;
+use crate::coordination::discovery::directory::{Directory, Entry};
+use crate::coordination::locks::wait_queue::first_created;
 use crate::coordination::{Coordinator, Responses};
 use crate::core::scan;
 use crate::rpc::error::RpcError;

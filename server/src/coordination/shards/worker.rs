@@ -18,10 +18,12 @@ use super::owner_of;
 use crate::base::clock::uptime;
 use crate::base::{chaos, core_thread};
 use crate::coordination::Coordinator;
-use crate::coordination::client_session::check_session;
-use crate::coordination::presence::Presence;
-use crate::coordination::session::{RENEWALS_PER_TTL, millis, safe_after_renewal};
-use crate::coordination::wait_queue::{ChangeListener, keys_under};
+use crate::coordination::common::ChangeListener;
+use crate::coordination::common::lease::{
+    RENEWALS_PER_TTL, check_session, millis, safe_after_renewal,
+};
+use crate::coordination::discovery::presence::Presence;
+use crate::coordination::locks::wait_queue::keys_under;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 

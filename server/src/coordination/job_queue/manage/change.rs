@@ -11,7 +11,7 @@ use prost::Message;
 use super::local::Local;
 use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::{after_partial_effect, part, with_note};
+use crate::coordination::common::dedup::{after_partial_effect, part, with_note};
 use crate::coordination::job_queue::Queue;
 use crate::rpc::error::RpcError;
 

@@ -9,7 +9,7 @@ use super::age::oldest_available;
 use super::local::Local;
 use super::names::queues;
 use crate::coordination::Coordinator;
-use crate::coordination::inspect::Filter;
+use crate::coordination::common::page::Filter;
 use crate::coordination::job_queue::Queue;
 use crate::rpc::error::RpcError;
 

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use super::local::Local;
 use super::names::queues;
 use crate::coordination::Coordinator;
+use crate::coordination::common::leader_task::while_leader;
 use crate::coordination::job_queue::queue::now;
-use crate::coordination::leader::while_leader;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 

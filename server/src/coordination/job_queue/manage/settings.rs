@@ -7,7 +7,7 @@ use baton_recipes_core::job_queue::{Policy, manage};
 
 use super::local::Local;
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::with_note;
+use crate::coordination::common::dedup::with_note;
 use crate::coordination::job_queue::Queue;
 use crate::rpc::error::RpcError;
 

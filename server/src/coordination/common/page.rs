@@ -1,0 +1,106 @@
+//! Filtering and pagination of lists.
+
+use baton_proto::etcdserverpb::RangeRequest;
+use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::job_queue::manage::page_size;
+use baton_recipes_core::txn::{self, response::pairs};
+
+use crate::core::{Core, scan};
+use crate::rpc::error::RpcError;
+
+/// Number of keys in one read of [`visit`].
+const KEYS_PER_READ: i64 = 1000;
+
+/// A case-insensitive substring filter. The empty one matches everything.
+pub(crate) struct Filter(String);
+
+impl Filter {
+    pub(crate) fn new(text: &str) -> Self {
+        Self(text.to_lowercase())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn matches(&self, text: &str) -> bool {
+        self.is_empty() || text.to_lowercase().contains(&self.0)
+    }
+}
+
+/// One page of a list.
+pub(crate) struct Page<T> {
+    pub entries: Vec<T>,
+    /// Empty on the last page.
+    pub next: String,
+    pub total: u64,
+}
+
+impl<T> Page<T> {
+    /// Takes up to `most` entries of a sorted list, starting with the first one that `is_after` the request's cursor.
+    pub(crate) fn new(
+        mut all: Vec<T>,
+        most: u32,
+        is_after: impl Fn(&T) -> bool,
+        cursor: impl Fn(&T) -> String,
+    ) -> Self {
+        let (total, start) = (all.len(), all.partition_point(|it| !is_after(it)));
+        let end = total.min(start + page_size(most));
+        let next = (end < total).then(|| cursor(&all[end - 1]));
+        Self {
+            entries: all.drain(start..end).collect(),
+            next: next.unwrap_or_default(),
+            total: total as u64,
+        }
+    }
+
+    /// Like [`new`](Self::new), for a list that is sorted by unique names.
+    pub(crate) fn by_name(all: Vec<T>, after: &str, most: u32, name: fn(&T) -> &str) -> Self {
+        Self::new(all, most, |it| name(it) > after, |it| name(it).to_owned())
+    }
+}
+
+pub(crate) fn invalid_cursor(after: &str) -> RpcError {
+    let why = format!("after {after:?} must be the \"next\" of an earlier page of the same list");
+    RpcError::InvalidListRequest(why.into())
+}
+
+/// Reads a range without authorization.
+pub(crate) async fn read(core: &Core, range: RangeRequest) -> Result<Vec<KeyValue>, RpcError> {
+    let request = txn::when(Vec::new(), vec![txn::range(range)]);
+    let (found, _) = scan::internal_txn(core, &request).await?;
+    Ok(pairs(&found, 0).to_vec())
+}
+
+/// Passes each key of a range to `each` until that returns false, without authorization and in bounded memory.
+pub(crate) async fn visit(
+    core: &Core,
+    mut range: RangeRequest,
+    mut each: impl FnMut(KeyValue) -> bool,
+) -> Result<(), RpcError> {
+    range.limit = KEYS_PER_READ;
+    loop {
+        let found = read(core, range.clone()).await?;
+        let last = found.get(KEYS_PER_READ as usize - 1);
+        let resume = last.map(|last| [&last.key[..], b"\0"].concat());
+        match (found.into_iter().all(&mut each), resume) {
+            (true, Some(key)) => range.key = key.into(),
+            _ => return Ok(()),
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_cover_each_entry_once_and_the_last_has_no_cursor() {
+        let page = |after| Page::by_name(vec!["a", "b", "c", "d"], after, 2, |it| it);
+        let (first, last) = (page(""), page("b"));
+        assert_eq!((first.entries, &*first.next), (vec!["a", "b"], "b"));
+        assert_eq!((last.entries, &*last.next), (vec!["c", "d"], ""));
+        assert_eq!(last.total, 4);
+    }
+}

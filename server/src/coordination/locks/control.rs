@@ -1,0 +1,187 @@
+//! RPCs that change a queue from outside a hold: forced release, release requests, limits, proclaim and handover.
+
+use baton_proto::etcdserverpb::response_op::Response;
+use baton_proto::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
+use baton_proto::log::Caller;
+use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1 as pb;
+use baton_recipes_core::txn::{delete, nested};
+use baton_recipes_core::wait_queue::txn::{force_release, put_if_created, request_release};
+use baton_recipes_core::wait_queue::{election, semaphore};
+
+use super::status::{QueueName, QueueSnapshot, candidates, semaphore_directory};
+use super::wait_queue;
+use crate::coordination::Coordinator;
+use crate::coordination::common::dedup::with_note;
+use crate::core::admission::txn_cost;
+use crate::core::proposal::INTERNAL_CALLER;
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+
+/// Maximum number of release requests in one transaction.
+const REQUEST_BATCH_MAX: usize = 100;
+/// Far more keys than one waiter has in a queue. With a limit, the index finds them without a scan.
+const OWN_KEYS_MAX: i64 = 1000;
+
+impl Coordinator {
+    /// Deletes the holder or waiter with this fencing token, if there is one.
+    pub(crate) async fn force_release(
+        &self,
+        caller: &Caller,
+        of: QueueName,
+        fencing_token: i64,
+    ) -> Result<pb::ReleaseResponse, RpcError> {
+        let core = self.core();
+        let (name, directory, is_semaphore) = of.resolve()?;
+        core.state()
+            .read()
+            .may_write(Some(caller), directory.start())?;
+        if fencing_token <= 0 {
+            return Ok(pb::ReleaseResponse { released: false });
+        }
+        // A writer may also have a standby reader key.
+        let own = RangeRequest {
+            min_create_revision: fencing_token,
+            max_create_revision: fencing_token,
+            keys_only: true,
+            limit: OWN_KEYS_MAX,
+            ..wait_queue::first_created(&directory)
+        };
+        core.read_barrier().await?;
+        let (range, _) = scan::range(core, caller, &own).await?;
+        if range.kvs.is_empty() {
+            return Ok(pb::ReleaseResponse { released: false });
+        }
+        let mut txn = force_release(&range.kvs, fencing_token);
+        if is_semaphore {
+            txn.success
+                .push(delete(&semaphore::slots_key(&name, fencing_token)));
+        }
+        let caller = with_note(caller, &pb::ReleaseResponse { released: true });
+        let released = self.rpc.write(&caller, txn).await?.succeeded;
+        Ok(pb::ReleaseResponse { released })
+    }
+
+    /// Writes a release request for every holder, or only for the one with `fencing_token`.
+    pub(crate) async fn ask_to_release(
+        &self,
+        caller: &Caller,
+        of: QueueName,
+        reason: String,
+        fencing_token: i64,
+    ) -> Result<pb::AskToReleaseResponse, RpcError> {
+        let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
+        let holders = snapshot.pairs.iter().take(snapshot.holders);
+        let is_meant = |pair: &&KeyValue| {
+            pair.lease != 0 && (fencing_token == 0 || pair.create_revision == fencing_token)
+        };
+        let holders: Vec<_> = holders.filter(is_meant).collect();
+        let ask = |holder: &&KeyValue| {
+            nested(request_release(
+                &snapshot.name,
+                holder,
+                reason.clone().into(),
+            ))
+        };
+        let mut asked = 0;
+        for batch in holders.chunks(REQUEST_BATCH_MAX) {
+            let txn = TxnRequest {
+                success: batch.iter().map(ask).collect(),
+                ..TxnRequest::default()
+            };
+            let _seat = self.rpc.admit_acquisition(caller, txn_cost(&txn)).await?;
+            let responses = self
+                .core()
+                .propose(INTERNAL_CALLER, txn)
+                .await?
+                .response
+                .responses;
+            let written = responses.iter().filter(
+                |response| matches!(&response.response, Some(Response::ResponseTxn(txn)) if txn.succeeded),
+            );
+            asked += written.count();
+        }
+        let asked = pb::AskToReleaseResponse {
+            asked: u32::try_from(asked).unwrap_or(u32::MAX),
+        };
+        if caller.call.is_some() {
+            // The server wrote the requests in its own name, so an empty write records the call for deduplication. If the member
+            // stops before that write, a retry asks the holders again.
+            self.rpc
+                .write(&with_note(caller, &asked), TxnRequest::default())
+                .await?;
+        }
+        Ok(asked)
+    }
+
+    pub(crate) async fn set_limit(
+        &self,
+        caller: &Caller,
+        request: pb::SetLimitRequest,
+    ) -> Result<(), RpcError> {
+        let semaphore = semaphore_directory(&request.semaphore)?;
+        if request.limit == 0 {
+            return Err(RpcError::InvalidLimit);
+        }
+        let put = PutRequest {
+            key: semaphore::limit_key(&semaphore),
+            value: request.limit.to_string().into(),
+            ..PutRequest::default()
+        };
+        self.rpc.write(caller, put).await.map(drop)
+    }
+
+    /// Changes the value of a holder or waiter.
+    pub(crate) async fn proclaim(
+        &self,
+        caller: &Caller,
+        of: QueueName,
+        fencing_token: i64,
+        value: String,
+    ) -> Result<(), RpcError> {
+        let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
+        let mut pairs = snapshot.pairs.iter();
+        let own = pairs.find(|pair| pair.create_revision == fencing_token);
+        let key = &own.ok_or(RpcError::TokenNotFound)?.key;
+        let put = put_if_created(key, fencing_token, value.into());
+        match self.rpc.write(caller, put).await?.succeeded {
+            true => Ok(()),
+            false => Err(RpcError::TokenNotFound),
+        }
+    }
+
+    /// Replaces the leader that has `fencing_token` with a candidate. Returns the new leader's token.
+    pub(crate) async fn hand_over(
+        &self,
+        caller: &Caller,
+        request: pb::HandOverRequest,
+    ) -> Result<i64, RpcError> {
+        use pb::hand_over_request::To;
+        let pb::HandOverRequest {
+            election,
+            fencing_token,
+            to,
+        } = request;
+        if election.is_empty() {
+            return Err(RpcError::NoElection);
+        }
+        let of = QueueName::Election(election.clone());
+        let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
+        let leader = snapshot.pairs.first();
+        let leader = leader.filter(|leader| leader.create_revision == fencing_token);
+        let leader = &leader.ok_or(RpcError::StaleLeaderToken)?.key;
+        let mut waiting = candidates(self, caller, &election).await?.into_iter();
+        let candidate = waiting.find(|candidate| match &to {
+            Some(To::Session(session)) => candidate.lease == *session,
+            Some(To::Value(value)) => candidate.value == *value,
+            None => false,
+        });
+        let candidate = candidate.ok_or(RpcError::NoSuccessor)?;
+        let txn = election::hand_over(&election, leader, fencing_token, &candidate);
+        let handed = self.rpc.write(caller, txn).await?;
+        match handed.header.filter(|_| handed.succeeded) {
+            Some(header) => Ok(header.revision),
+            None => Err(RpcError::NoSuccessor),
+        }
+    }
+}

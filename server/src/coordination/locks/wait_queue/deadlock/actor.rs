@@ -1,0 +1,117 @@
+//! The nodes of the wait-for graph.
+//!
+//! An ordinary lease belongs to one thread of control, which releases nothing while it waits. A client-renewed session is shared by
+//! all threads of a process, so each of its holds is a node of its own, which waits only for its own keys and for its children.
+
+use baton_recipes_core::session_holds::{
+    StoredHold, ended_key, leading_id, links, links_from, record_key, records,
+};
+use baton_state_machine::{KeyRange, State};
+use bytes::Bytes;
+
+use crate::base::core_thread;
+use crate::coordination::locks::wait_queue::position::{keys_of, keys_under};
+use crate::coordination::locks::wait_queue::waiter::WaitError;
+use crate::core::{Core, scan};
+
+/// A lease, or one hold of a client-renewed session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Actor {
+    /// The session's lease.
+    pub session: i64,
+    /// Fencing token of the hold, or `None` for a whole lease.
+    pub token: Option<i64>,
+}
+
+impl Actor {
+    /// Returns the actor that stands for all keys of a lease.
+    pub(super) fn lease(session: i64) -> Self {
+        Self {
+            session,
+            token: None,
+        }
+    }
+
+    /// Returns the owner of the keys that `session` created at the revision `created`.
+    pub(crate) fn of(state: &State, session: i64, created: i64) -> Self {
+        let is_client_renewed = state.lease_of(&ended_key(session)) == Some(session);
+        Self {
+            session,
+            token: is_client_renewed.then_some(created),
+        }
+    }
+
+    /// Returns the owner of a key, if the key exists.
+    pub(super) fn of_key(state: &State, key: &[u8]) -> Option<Self> {
+        let (session, created) = (state.lease_of(key)?, state.create_revision(key)?);
+        Some(Self::of(state, session, created))
+    }
+
+    /// Returns the hold that encloses this one. A parent is always older than its child, so links cannot form a cycle.
+    pub(super) fn parent(self, state: &State) -> Option<Self> {
+        let parent = leading_id(self.key_in(state, links)?)?;
+        let token = state.create_revision(&record_key(self.session, parent));
+        (token? < self.token?).then_some(Self { token, ..self })
+    }
+
+    /// Returns the holds that name this one as their parent.
+    pub(super) fn children(self, state: &State) -> impl Iterator<Item = Self> {
+        let id = self.key_in(state, records).and_then(leading_id);
+        let prefix = id.map(|id| links_from(self.session, id)).into_iter();
+        let links = prefix.flat_map(move |prefix| keys_under(state, self.session, prefix));
+        let tokens = links.map(|link| state.create_revision(link));
+        let tokens = tokens.filter(move |token| *token > self.token);
+        tokens.map(move |token| Self { token, ..self })
+    }
+
+    /// Returns the key that was created together with the hold in one of its session's directories.
+    fn key_in(self, state: &State, directory: fn(i64) -> String) -> Option<&[u8]> {
+        let token = self.token?;
+        let directory = KeyRange::directory(directory(self.session).as_bytes());
+        let key = state.successor(&directory, token - 1)?;
+        (state.create_revision(key) == Some(token)).then_some(key)
+    }
+
+    /// Returns the record of the hold, if the actor is a hold that has one.
+    ///
+    /// # Errors
+    /// The record cannot be read.
+    pub(crate) async fn stored_hold(self, core: &Core) -> Result<Option<StoredHold>, WaitError> {
+        let record = self
+            .key_in(&core.state().read(), records)
+            .map(Bytes::copy_from_slice);
+        let Some(key) = record else { return Ok(None) };
+        let pair = Box::pin(scan::pair(core, &key)).await?;
+        Ok(pair.as_ref().and_then(StoredHold::parse))
+    }
+
+    /// Returns up to `most` of the actor's existing keys.
+    ///
+    /// # Errors
+    /// The hold's record cannot be read.
+    pub(super) async fn keys(self, core: &Core, most: usize) -> Result<Vec<Bytes>, WaitError> {
+        let hold = self.stored_hold(core).await?;
+        if hold.is_none() {
+            core_thread::leave_if_many_keys(core.state(), self.session).await;
+        }
+        let state = core.state().read();
+        let is_own =
+            |key: &&Bytes| self.token.is_none() || state.create_revision(key) == self.token;
+        Ok(match hold {
+            Some(hold) => hold
+                .record
+                .keys
+                .iter()
+                .filter(is_own)
+                .take(most)
+                .cloned()
+                .collect(),
+            // The other calls, such as `Hold`, write no record when they use a session's lease.
+            None => keys_of(&state, self.session)
+                .filter(is_own)
+                .take(most)
+                .cloned()
+                .collect(),
+        })
+    }
+}

@@ -1,0 +1,13 @@
+//! The wait-for graph of all wait queues, and the detection of its cycles.
+
+mod actor;
+mod all_waits;
+mod report;
+mod search;
+mod wait_graph;
+mod waits_around;
+
+pub use actor::Actor;
+pub use all_waits::AllWaits;
+pub(super) use search::Searches;
+pub use wait_graph::Wait;

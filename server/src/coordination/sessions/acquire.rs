@@ -1,0 +1,281 @@
+//! The Acquire RPC: creates a hold's keys and its record in one transaction, and reports the hold's status.
+
+use baton_proto::log::hold_record::Kind;
+use baton_proto::log::{Caller, HoldRecord};
+use baton_proto::v1 as pb;
+use baton_proto::v1::hold_status::State;
+use baton_proto::v1::{acquire_request, hold_request};
+use baton_recipes_core::priority::Priority;
+use baton_recipes_core::session_holds::{Entered, Entry, StoredHold, registration_key};
+use baton_recipes_core::txn::{if_created, if_modified, put};
+use baton_recipes_core::wait_queue::semaphore::{Request, init_limit};
+use baton_recipes_core::wait_queue::{Position, Rule, lock};
+use bytes::Bytes;
+
+use super::check_id;
+use super::status::Tracked;
+use super::target::Target;
+use crate::base::chaos::{Mutant, planted};
+use crate::coordination::common::lease::check_session;
+use crate::coordination::discovery::presence::Presence;
+use crate::coordination::locks::metrics::Waiting;
+use crate::coordination::locks::wait_queue::{WaitError, if_free};
+use crate::coordination::{Coordinator, shards};
+use crate::core::admission::txn_cost;
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+use crate::rpc::field_limits;
+
+/// A validated request.
+struct Acquisition<'a> {
+    coordinator: &'a Coordinator,
+    caller: &'a Caller,
+    lease: i64,
+    id: u64,
+    parent: u64,
+    no_wait: bool,
+    target: Target,
+    value: Bytes,
+}
+
+pub(crate) async fn acquire(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::AcquireRequest,
+) -> Result<pb::HoldStatus, RpcError> {
+    field_limits::acquire(&request)?;
+    let call = Acquisition::parse(coordinator, caller, request)?;
+    let (hold, is_new) = call.enter().await?;
+    let hold = Tracked::new(coordinator, hold);
+    let status = match is_new && hold.stored.record.is_immediate {
+        true => hold.granted().await?,
+        false => hold.status().await?,
+    };
+    match (status.state(), hold.waiter()) {
+        (State::Held, _) if is_new => Waiting::new(call.target.kind()).granted(),
+        (State::Waiting, _) if status.exceeds_limit => return Err(RpcError::TooManyPermits),
+        // Only an enclosing hold can make other clients wait for this one.
+        (State::Waiting, Some(waiter)) if call.parent != 0 => {
+            Box::pin(coordinator.check_deadlock(caller, waiter, call.lease)).await?;
+        }
+        _ => {}
+    }
+    Ok(status)
+}
+
+/// Rejects the name of a lock or election whose keys would be read back as the numbered waiters of another lock.
+fn check_names(target: &Target) -> Result<(), RpcError> {
+    let names = match target {
+        Target::Locks { names, .. } => &names[..],
+        Target::Leadership { name, .. } => std::slice::from_ref(name),
+        _ => &[],
+    };
+    for name in names {
+        if let Some(segment) = lock::reserved_segment(name) {
+            let why = format!(
+                "name {name:?} must not contain the segment {segment:?}, which is reserved for the keys of waiters: choose another name"
+            );
+            return Err(RpcError::InvalidSessionRequest(why.into()));
+        }
+    }
+    Ok(())
+}
+
+impl<'a> Acquisition<'a> {
+    fn parse(
+        coordinator: &'a Coordinator,
+        caller: &'a Caller,
+        request: pb::AcquireRequest,
+    ) -> Result<Self, RpcError> {
+        use acquire_request::What as Of;
+        use hold_request::What;
+        let invalid = |why: String| RpcError::InvalidSessionRequest(why.into());
+        let (lease, id) = (check_session(request.session)?, check_id(request.id)?);
+        if request.parent >= id {
+            return Err(invalid(format!(
+                "`parent` {} must be lower than `id` {id}, because the enclosing hold was acquired first",
+                request.parent
+            )));
+        }
+        let what = request.what.clone().ok_or_else(|| {
+            invalid(
+                "set one of `lock`, `election`, `semaphore`, `service`, `group` and `shard_group`"
+                    .into(),
+            )
+        })?;
+        let call = |target, value| Self {
+            coordinator,
+            caller,
+            lease,
+            id,
+            parent: request.parent,
+            no_wait: request.no_wait,
+            target,
+            value,
+        };
+        if request.worker.is_some() && !matches!(what, Of::ShardGroup(_)) {
+            return Err(invalid("`worker` applies only to a `shard_group`".into()));
+        }
+        let mut hold = pb::HoldRequest {
+            what: Some(match what {
+                Of::Lock(name) => What::Lock(name),
+                Of::Election(name) => What::Election(name),
+                Of::Semaphore(name) => What::Semaphore(name),
+                Of::Service(name) => What::Service(name),
+                Of::Group(name) => What::Group(name),
+                Of::ShardGroup(name) => {
+                    let worker = shards::worker::admit(coordinator, caller, &name, &request)?;
+                    return Ok(call(Target::Presence(worker), Bytes::new()));
+                }
+            }),
+            value: request.value,
+            read: request.read,
+            also: request.also,
+            permits: request.permits,
+            limit: request.limit,
+            instance: request.instance,
+            member: request.member,
+            ..pb::HoldRequest::default()
+        };
+        let target = Target::parse(&mut hold)?;
+        check_names(&target)?;
+        Ok(call(target, hold.value.into()))
+    }
+
+    /// Creates the hold, or finds that an earlier call has. Also returns whether the hold is new.
+    async fn enter(&self) -> Result<(StoredHold, bool), RpcError> {
+        let (lease, id) = (self.lease, self.id);
+        let mut conflicts = 0;
+        loop {
+            let entry = match &self.target {
+                Target::Presence(presence) => Box::pin(self.registration(presence)).await?,
+                _ => self.waiter(conflicts).await?,
+            };
+            let (mut txn, is_last) = (entry.txn(lease, id), entry.is_last);
+            if planted(Mutant::RetryAcquires) {
+                txn.compare.remove(0);
+            } else if planted(Mutant::WatermarkIgnored) {
+                txn.compare.truncate(1);
+            }
+            let (rpc, cost) = (&self.coordinator.rpc, txn_cost(&txn));
+            let written = rpc.write_planned(self.caller, txn, Priority::Acquire, cost);
+            let committed = written.await?;
+            match entry.outcome(lease, id, &committed.response, committed.revision) {
+                Entered::Created(hold) => return Ok((hold, true)),
+                Entered::Found(hold) if hold.record.checksum == self.checksum() => {
+                    return Ok((hold, false));
+                }
+                Entered::Found(_) => return Err(RpcError::HoldIdInUse(id)),
+                Entered::Refused if is_last => return Err(RpcError::AlreadyHeld),
+                Entered::Refused => conflicts += 1,
+                Entered::Stale => return Err(RpcError::StaleHoldId(id)),
+                Entered::NoSession => return Err(RpcError::LeaseNotFound),
+            }
+        }
+    }
+
+    /// Identifies the resource, the mode and the number of permits.
+    fn checksum(&self) -> u32 {
+        let keys = self.target.keys(self.lease).into_iter();
+        keys.fold(0, |checksum, key| crc32c::crc32c_append(checksum, &key))
+    }
+
+    fn record(&self, kind: Kind, keys: Vec<Bytes>) -> HoldRecord {
+        HoldRecord {
+            keys,
+            parent: self.parent,
+            checksum: self.checksum(),
+            is_immediate: false,
+            kind: kind.into(),
+        }
+    }
+
+    /// Returns the positions to take. The session's first exclusive hold of a lock has etcd's key, and the others are numbered.
+    fn positions(&self, conflicts: u32) -> Vec<Position> {
+        // The numbers wrap around, so skip one that an old hold still has.
+        let number = (self.id as u32).wrapping_add(conflicts);
+        let positions = self.target.positions(self.lease, number);
+        if self.no_wait || conflicts == 0 && !self.coordinator.wait_queues.any_exists(&positions) {
+            return positions;
+        }
+        let numbered = |position: Position| match position.rule {
+            Rule::Exclusive => Position::numbered(&position.name(), self.lease, number),
+            _ => position,
+        };
+        positions.into_iter().map(numbered).collect()
+    }
+
+    /// Plans the entry into wait queues.
+    async fn waiter(&self, conflicts: u32) -> Result<Entry, RpcError> {
+        let positions = self.positions(conflicts);
+        let keys = || positions.iter().map(|position| &position.key);
+        let kind = match self.target {
+            Target::Leadership { .. } => Kind::Election,
+            _ => Kind::Lock,
+        };
+        let write = |key| put(key, self.value.clone(), self.lease);
+        let mut entry = Entry {
+            record: self.record(kind, keys().cloned().collect()),
+            conditions: keys().map(|key| if_created(key, 0)).collect(),
+            if_free: None,
+            writes: keys().map(write).collect(),
+            is_last: self.no_wait,
+        };
+        if let Target::Permits { directory, request } = &self.target {
+            if self.no_wait && !Box::pin(self.has_free_permits(&positions[0], *request)).await? {
+                return Ok(Entry::refusal(self.lease));
+            }
+            entry.writes.push(init_limit(directory, request.limit));
+            return Ok(entry);
+        }
+        let mut if_free: Vec<_> = positions.iter().flat_map(if_free).collect();
+        if self.no_wait {
+            entry.conditions.append(&mut if_free);
+        }
+        entry.if_free = Some(if_free);
+        Ok(entry)
+    }
+
+    /// Whether a try should join the semaphore's queue, where its key would delay other tries if it cannot acquire.
+    async fn has_free_permits(
+        &self,
+        position: &Position,
+        request: Request,
+    ) -> Result<bool, RpcError> {
+        let core = self.coordinator.core();
+        core.read_barrier().await?;
+        let state = core.state();
+        state.read().may_write(Some(self.caller), &position.key)?;
+        match self
+            .coordinator
+            .wait_queues
+            .count_permits(position, request)
+            .await
+        {
+            Ok(_) => Ok(true),
+            Err(WaitError::NotFree) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Plans a registration, which replaces any other of the same key.
+    async fn registration(&self, presence: &Presence) -> Result<Entry, RpcError> {
+        let (key, lease) = (&presence.key, self.lease);
+        let stored = scan::pair(self.coordinator.core(), key).await?;
+        let stored = stored.unwrap_or_default();
+        let kind = match presence.is_instance() {
+            true => Kind::Instance,
+            false => Kind::Member,
+        };
+        Ok(Entry {
+            record: self.record(kind, vec![key.clone()]),
+            conditions: vec![if_modified(key, stored.mod_revision)],
+            if_free: Some(Vec::new()),
+            writes: vec![
+                put(key, presence.value_replacing(&stored.value), lease),
+                put(&registration_key(lease, key), Bytes::new(), lease),
+            ],
+            is_last: false,
+        })
+    }
+}

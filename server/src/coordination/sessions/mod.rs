@@ -1,0 +1,119 @@
+//! Client-renewed sessions, whose holds outlive any connection.
+//!
+//! All of a session is in the store ([`baton_recipes_core::session_holds`]), so any member serves any of its calls. No member
+//! ends a hold on its own, not even after a failed call: a concurrent retry may already have told the client that it holds.
+
+mod acquire;
+pub(crate) mod binding;
+pub(crate) mod hold;
+mod release;
+mod status;
+mod target;
+mod watch;
+
+use baton_proto::etcdserverpb::LeaseRevokeRequest;
+use baton_proto::log::{BindSession, Caller};
+use baton_proto::v1 as pb;
+use baton_recipes_core::priority::Priority;
+use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX};
+use baton_state_machine::Access;
+use bytes::Bytes;
+
+use super::Coordinator;
+use super::common::lease::{Session, check_session, millis, safe_after_renewal};
+use crate::base::chaos::{Mutant, planted};
+use crate::base::feature_level::WITH_SESSIONS;
+use crate::core::admission::txn_cost;
+use crate::rpc::error::RpcError;
+
+pub(crate) use acquire::acquire;
+pub(crate) use release::release;
+pub(crate) use watch::watch;
+
+/// Grants a lease and writes the keys that make it a session.
+pub(crate) async fn open(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    token_hash: Bytes,
+    request: pb::OpenSessionRequest,
+) -> Result<pb::OpenSessionResponse, RpcError> {
+    if request.label.len() > LABEL_BYTES_MAX {
+        let size = request.label.len();
+        let why = format!("`label` has {size} bytes, but the maximum is {LABEL_BYTES_MAX}");
+        return Err(RpcError::InvalidSessionRequest(why.into()));
+    }
+    let core = coordinator.core();
+    let is_supported = || coordinator.has_level(WITH_SESSIONS);
+    if !is_supported() {
+        // This member may lag.
+        core.read_barrier().await?;
+        if !is_supported() {
+            return Err(RpcError::SessionsUnsupported);
+        }
+    }
+    let session = Session::open(coordinator, caller, 0, request.ttl_ms).await?;
+    let txn = session_holds::open(session.lease, request.label.into());
+    let cost = txn_cost(&txn);
+    let written = coordinator
+        .rpc
+        .write_planned(caller, txn, Priority::Acquire, cost);
+    let bind = BindSession {
+        lease: session.lease,
+        token_hash,
+        opens: true,
+    };
+    let (written, bound) = tokio::join!(written, binding::bind(coordinator, caller, bind));
+    if let Err(error) = written.and(bound) {
+        coordinator.wait_queues.end_session(session.lease);
+        return Err(match error {
+            RpcError::PermissionDenied => RpcError::SessionDenied,
+            error => error,
+        });
+    }
+    Ok(pb::OpenSessionResponse {
+        session: session.lease,
+        ttl_ms: millis(session.ttl),
+        safe_ms: millis(safe_after_renewal(session.ttl)),
+    })
+}
+
+/// Renews a session. Must not wait for the state's lock: see [`crate::base::core_thread`].
+pub(crate) async fn renew(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    token_hash: Bytes,
+    request: pb::RenewSessionRequest,
+) -> Result<pb::RenewSessionResponse, RpcError> {
+    let (rpc, lease) = (&coordinator.rpc, check_session(request.session)?);
+    rpc.check_lease(caller, Access::Write, lease)?;
+    if !planted(Mutant::RenewalSkipped) && rpc.renew_in_batch(lease).await? == 0 {
+        return Err(RpcError::LeaseNotFound);
+    }
+    binding::refresh(coordinator, caller, lease, token_hash);
+    Ok(pb::RenewSessionResponse {
+        safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
+    })
+}
+
+/// Revokes a session's lease, which deletes all of its keys.
+pub(crate) async fn close(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::CloseSessionRequest,
+) -> Result<pb::CloseSessionResponse, RpcError> {
+    let id = check_session(request.session)?;
+    let revoke = LeaseRevokeRequest { id };
+    match coordinator.rpc.write(caller, revoke).await {
+        Ok(_) | Err(RpcError::LeaseNotFound) => Ok(pb::CloseSessionResponse {}),
+        Err(error) => Err(error),
+    }
+}
+
+fn check_id(id: u64) -> Result<u64, RpcError> {
+    match id {
+        0 => Err(RpcError::InvalidSessionRequest(
+            "`id` is required: number the holds of a session from 1".into(),
+        )),
+        id => Ok(id),
+    }
+}

@@ -1,0 +1,206 @@
+//! Derives the status of a hold from this member's state, and follows its changes.
+
+use std::pin::pin;
+
+use baton_proto::log::hold_record::Kind;
+use baton_proto::v1 as pb;
+use baton_proto::v1::hold_status::State;
+use baton_proto::v1::lost::Code;
+use baton_recipes_core::session_holds::{StoredHold, registration_key};
+use baton_recipes_core::wait_queue::Position;
+use baton_recipes_core::wait_queue::keys::release_request;
+use bytes::Bytes;
+
+use crate::coordination::Coordinator;
+use crate::coordination::common::ChangeListener;
+use crate::coordination::discovery::presence;
+use crate::coordination::locks::metrics::{self, Waiting};
+use crate::coordination::locks::release_requests::ReleaseRequests;
+use crate::coordination::locks::wait_queue::{WaitError, Waiter};
+use crate::rpc::error::RpcError;
+
+/// A hold whose status this member can tell.
+pub(super) struct Tracked<'a> {
+    coordinator: &'a Coordinator,
+    pub(super) stored: StoredHold,
+    /// `None` for a registration.
+    waiter: Option<Waiter>,
+}
+
+pub(super) fn session_expired() -> pb::Lost {
+    lost(
+        Code::SessionExpired,
+        "the session has expired or was closed",
+    )
+}
+
+fn lost(code: Code, reason: &str) -> pb::Lost {
+    pb::Lost {
+        reason: reason.to_owned(),
+        code: code.into(),
+    }
+}
+
+impl<'a> Tracked<'a> {
+    pub(super) fn new(coordinator: &'a Coordinator, stored: StoredHold) -> Self {
+        let position = |key: &Bytes| Position::parse(key, stored.lease);
+        let positions = match stored.registered_key() {
+            Some(_) => None,
+            None => stored.record.keys.iter().map(position).collect(),
+        };
+        Self {
+            coordinator,
+            waiter: positions.map(|positions| Waiter::existing(positions, stored.token)),
+            stored,
+        }
+    }
+
+    pub(super) fn waiter(&self) -> Option<&Waiter> {
+        self.waiter.as_ref()
+    }
+
+    /// Returns the keys that carry release requests for the hold.
+    pub(super) fn release_request_keys(&self) -> Vec<Bytes> {
+        let positions = self.waiter.iter().flat_map(Waiter::positions);
+        let key = |position: &Position| release_request(&position.name(), self.stored.lease);
+        positions.map(key).collect()
+    }
+
+    /// Describes the loss of the hold's keys while its session lives.
+    pub(super) fn loss(&self) -> pb::Lost {
+        match self.stored.registered_key() {
+            Some(_) => lost(Code::Replaced, "the registration was replaced or removed"),
+            None => lost(Code::Released, "another client released the hold"),
+        }
+    }
+
+    fn in_state(&self, state: State) -> pb::HoldStatus {
+        pb::HoldStatus {
+            id: self.stored.id,
+            state: state.into(),
+            fencing_token: self.stored.token,
+            key: self.stored.record.keys[0].clone(),
+            lost: (state == State::Lost).then(|| self.loss()),
+            ..pb::HoldStatus::default()
+        }
+    }
+
+    /// Returns the status of a hold that is known to be granted.
+    pub(super) async fn granted(&self) -> Result<pb::HoldStatus, RpcError> {
+        let mut status = self.in_state(State::Held);
+        if self.stored.record.kind() == Kind::Instance {
+            let draining = presence::is_draining(self.coordinator.core(), &status.key);
+            status.draining = Box::pin(draining).await?;
+        }
+        Ok(status)
+    }
+
+    /// Returns the current status.
+    pub(super) async fn status(&self) -> Result<pb::HoldStatus, RpcError> {
+        let Some(waiter) = &self.waiter else {
+            return match self.is_registered() {
+                true => self.granted().await,
+                false => Ok(self.in_state(State::Lost)),
+            };
+        };
+        tokio::select! {
+            biased;
+            status = self.after_wait(waiter) => status,
+            () = waiter.blocked() => Ok(self.in_state(State::Waiting)),
+        }
+    }
+
+    /// Waits until the hold is granted, is lost, or cannot be granted.
+    async fn after_wait(&self, waiter: &Waiter) -> Result<pb::HoldStatus, RpcError> {
+        let wait_queues = &self.coordinator.wait_queues;
+        match wait_queues.wait(waiter).await {
+            Ok(_) => {
+                wait_queues.wake_successor(waiter);
+                Ok(self.in_state(State::Held))
+            }
+            Err(WaitError::Expired) => Ok(self.in_state(State::Lost)),
+            Err(WaitError::TooManyPermits | WaitError::InvalidLimit) => Ok(pb::HoldStatus {
+                exceeds_limit: true,
+                ..self.in_state(State::Waiting)
+            }),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Whether the key is attached to the session, and none of the session's other holds has registered it since.
+    fn is_registered(&self) -> bool {
+        let StoredHold { lease, token, .. } = self.stored;
+        let state = self.coordinator.core().state().read();
+        self.stored.registered_key().is_some_and(|key| {
+            state.lease_of(key) == Some(lease)
+                && state.mod_revision(&registration_key(lease, key)) == Some(token)
+        })
+    }
+
+    /// Reports each change of the status after `known`. Returns the final status once the hold's keys are gone.
+    pub(super) async fn follow(
+        &self,
+        known: pb::HoldStatus,
+        report: impl Fn(pb::HoldStatus),
+    ) -> Result<pb::HoldStatus, RpcError> {
+        match &self.waiter {
+            _ if known.state() == State::Lost => {}
+            Some(waiter) => self.follow_waiter(waiter, known, report).await?,
+            None => Box::pin(self.follow_registration(known, report)).await?,
+        }
+        Ok(self.in_state(State::Lost))
+    }
+
+    async fn follow_waiter(
+        &self,
+        waiter: &Waiter,
+        mut status: pb::HoldStatus,
+        report: impl Fn(pb::HoldStatus),
+    ) -> Result<(), RpcError> {
+        if status.state() == State::Waiting && !status.exceeds_limit {
+            let waiting = Waiting::new(match self.stored.record.kind() {
+                Kind::Election => metrics::Kind::Election,
+                _ => metrics::Kind::Lock,
+            });
+            status = Box::pin(self.after_wait(waiter)).await?;
+            match status.state() {
+                State::Lost => return Ok(()),
+                State::Held => waiting.granted(),
+                _ => {}
+            }
+            report(status.clone());
+        }
+        let StoredHold { record, token, .. } = &self.stored;
+        let mut gone = pin!(self.coordinator.wait_queues.gone(&record.keys, *token));
+        let keys = self.release_request_keys();
+        let mut requests = ReleaseRequests::new(self.coordinator.core(), keys, *token);
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut gone => return Ok(()),
+                request = requests.next() => status.release_requested = Some(request?),
+            }
+            report(status.clone());
+        }
+    }
+
+    async fn follow_registration(
+        &self,
+        mut known: pb::HoldStatus,
+        report: impl Fn(pb::HoldStatus),
+    ) -> Result<(), RpcError> {
+        let keys = self.stored.record.keys.iter().cloned();
+        let changes = ChangeListener::of_keys(self.coordinator.core(), keys);
+        loop {
+            let status = self.status().await?;
+            if status.state() == State::Lost {
+                return Ok(());
+            }
+            if status != known {
+                report(status.clone());
+                known = status;
+            }
+            changes.next().await;
+        }
+    }
+}

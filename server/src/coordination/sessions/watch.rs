@@ -1,0 +1,237 @@
+//! The WatchSession RPC: follows all holds of a session on one stream.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use baton_proto::log::Caller;
+use baton_proto::mvccpb::{KeyValue, event};
+use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::{self, Dir, Keys, split_key};
+use baton_recipes_core::session_holds::{StoredHold, ended_key, record_key, records};
+use baton_recipes_core::wait_queue::keys::prefix;
+use baton_state_machine::{Access, State};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+use super::status::Tracked;
+use crate::base::chaos::{Mutant, planted};
+use crate::base::core_thread;
+use crate::coordination::common::events::Events;
+use crate::coordination::common::lease::{RENEWALS_PER_TTL, check_session};
+use crate::coordination::locks::wait_queue::keys_under;
+use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses};
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+
+/// Maximum number of holds in one response.
+const BATCH_MAX: usize = 1000;
+
+struct Watch<'a> {
+    coordinator: &'a Coordinator,
+    caller: Caller,
+    lease: i64,
+    /// The latest unsent status of each hold. Following must not wait for a slow client, because a waiter for permits also
+    /// holds up the waiters behind it on this member.
+    outbox: Mutex<BTreeMap<u64, pb::HoldStatus>>,
+    has_news: Notify,
+}
+
+/// Streams the session's holds until the client disconnects or the session ends.
+pub(crate) async fn watch(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::WatchSessionRequest,
+    responses: &Responses<pb::WatchSessionResponse>,
+) -> Result<(), RpcError> {
+    let (core, lease) = (coordinator.core(), check_session(request.session)?);
+    core.read_barrier().await?;
+    let watch = Watch {
+        coordinator,
+        caller: coordinator.established(caller)?,
+        lease,
+        outbox: Mutex::default(),
+        has_news: Notify::new(),
+    };
+    let ended = [ended_key(lease)];
+    let opened_at = core.state().read().create_revision(&ended[0]);
+    let (Some(opened_at), Some(ttl)) = (opened_at, core.lease_view().ttl(lease)) else {
+        return Err(RpcError::LeaseNotFound);
+    };
+    let may_renew =
+        |state: &State| state.may_touch_lease(Some(&watch.caller), Access::Write, lease);
+    core_thread::leave_if_many_keys(core.state(), lease).await;
+    may_renew(&core.state().read())?;
+    if planted(Mutant::StreamReleases) {
+        let (coordinator, caller) = (coordinator.clone(), caller.clone());
+        let responses = responses.clone();
+        tokio::spawn(core_thread::pausable(async move {
+            responses.closed().await;
+            let request = pb::CloseSessionRequest { session: lease };
+            super::close(&coordinator, &caller, request).await
+        }));
+    }
+    let keepalive = (ttl / RENEWALS_PER_TTL).min(KEEPALIVE_INTERVAL);
+    let (holds, events) = watch.existing_holds().await?;
+    tokio::select! {
+        biased;
+        () = coordinator.wait_queues.gone(&ended, opened_at) => Err(RpcError::LeaseNotFound),
+        error = coordinator.until_denied(may_renew) => Err(error),
+        Err(error) = watch.follow_all(holds, events) => Err(error),
+        () = watch.send(responses, keepalive) => Ok(()),
+    }
+}
+
+impl<'a> Watch<'a> {
+    /// Reports the holds that exist now. Returns them with their status, and the later changes of the session's records.
+    async fn existing_holds(
+        &self,
+    ) -> Result<(Vec<(Tracked<'a>, pb::HoldStatus)>, Events), RpcError> {
+        let core = self.coordinator.core();
+        let records = Bytes::from(prefix(&records(self.lease)));
+        let (keys, revision): (Vec<_>, _) = {
+            let state = core.state().read();
+            let keys = keys_under(&state, self.lease, records.clone());
+            (keys.cloned().collect(), state.revision())
+        };
+        let events = Events::after(core, &records, revision)?;
+        let mut holds = Vec::new();
+        for key in keys {
+            let record = scan::pair(core, &key).await?;
+            if let Some(hold) = self.track(record)? {
+                let status = hold.status().await?;
+                self.report(status.clone());
+                holds.push((hold, status));
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok((holds, events))
+    }
+
+    fn track(&self, record: Option<KeyValue>) -> Result<Option<Tracked<'a>>, RpcError> {
+        let Some(hold) = record.as_ref().and_then(StoredHold::parse) else {
+            return Ok(None);
+        };
+        // Another user may have acquired with this session since the stream began.
+        for key in &hold.record.keys {
+            let state = self.coordinator.core().state().read();
+            state.may_write(Some(&self.caller), key)?;
+        }
+        Ok(Some(Tracked::new(self.coordinator, hold)))
+    }
+
+    /// Follows these holds, and every hold that the session acquires later.
+    async fn follow_all(
+        &self,
+        holds: Vec<(Tracked<'a>, pb::HoldStatus)>,
+        mut events: Events,
+    ) -> Result<Infallible, RpcError> {
+        let follow = |(hold, known)| self.follow(hold, Some(known));
+        let mut following: FuturesUnordered<_> = holds.into_iter().map(follow).collect();
+        loop {
+            tokio::select! {
+                biased;
+                Some(followed) = following.next() => followed?,
+                () = events.ready() => {
+                    for record in self.new_records(&mut events).await? {
+                        following.extend(self.track(Some(record))?.map(|it| self.follow(it, None)));
+                    }
+                }
+            }
+        }
+    }
+
+    async fn new_records(&self, events: &mut Events) -> Result<Vec<KeyValue>, RpcError> {
+        let events = match events.read(self.coordinator.core()).await {
+            // The client calls again, and gets a new snapshot.
+            Err(RpcError::Compacted) => return Err(RpcError::HistoryLost),
+            events => events?.into_iter(),
+        };
+        let puts = events.filter(|event| event.r#type() == event::EventType::Put);
+        Ok(puts.filter_map(|event| event.kv).collect())
+    }
+
+    /// Reports the changes of one hold until its keys are gone. `known` is its last reported status.
+    async fn follow(
+        &self,
+        hold: Tracked<'a>,
+        known: Option<pb::HoldStatus>,
+    ) -> Result<(), RpcError> {
+        let known = match known {
+            Some(known) => known,
+            None => {
+                let status = hold.status().await?;
+                // Acquire has returned the same, and an uncontended lock should cost the client no more than that.
+                if !hold.stored.record.is_immediate || status.draining {
+                    self.report(status.clone());
+                }
+                status
+            }
+        };
+        let lost = hold.follow(known, |status| self.report(status)).await?;
+        self.report(lost);
+        Ok(())
+    }
+
+    fn report(&self, status: pb::HoldStatus) {
+        // A hold without a record has ended with its session, or the client has released it.
+        let record = record_key(self.lease, status.id);
+        let state = self.coordinator.core().state();
+        if state.read().create_revision(&record).is_none() {
+            self.outbox.lock().remove(&status.id);
+            return;
+        }
+        self.outbox.lock().insert(status.id, status);
+        self.has_news.notify_one();
+    }
+
+    /// Sends the outbox and keepalives until the client disconnects.
+    async fn send(&self, responses: &Responses<pb::WatchSessionResponse>, keepalive: Duration) {
+        let mut keepalive_at = Instant::now();
+        while let Ok(permit) = responses.reserve().await {
+            let holds: Vec<_> = {
+                let mut outbox = self.outbox.lock();
+                let statuses = std::iter::from_fn(|| Some(outbox.pop_first()?.1));
+                statuses.take(BATCH_MAX).collect()
+            };
+            let claims = (Instant::now() >= keepalive_at).then(|| {
+                keepalive_at = Instant::now() + keepalive;
+                self.claims()
+            });
+            if holds.is_empty() && claims.is_none() {
+                drop(permit);
+                tokio::select! {
+                    biased;
+                    () = self.has_news.notified() => {}
+                    () = sleep_until(keepalive_at) => {}
+                }
+                continue;
+            }
+            permit.send(Ok(pb::WatchSessionResponse { holds, claims }));
+        }
+    }
+
+    fn claims(&self) -> pb::Claims {
+        let state = self.coordinator.core().state().read();
+        let claim = |key: &Bytes| {
+            let (queue, _) = split_key(key)?;
+            let queue = str::from_utf8(queue).ok()?;
+            state.may_write(Some(&self.caller), key).ok()?;
+            Some(pb::Claim {
+                id: Keys::new(queue).ok()?.id(Dir::Claim, key)?.to_owned(),
+                queue: queue.to_owned(),
+                fencing_token: state.create_revision(key)?,
+            })
+        };
+        let queues = Bytes::from_static(job_queue::PREFIX.as_bytes());
+        let keys = keys_under(&state, self.lease, queues);
+        pb::Claims {
+            jobs: keys.filter_map(claim).collect(),
+            revision: state.revision(),
+        }
+    }
+}
