@@ -68,6 +68,9 @@ pub struct Hello {
     /// The caller's data shows that the receiver has served in the cluster.
     #[prost(bool, tag = "13")]
     pub to_has_served: bool,
+    /// The caller's data shows that some member has served, so the cluster is past its first start.
+    #[prost(bool, tag = "14")]
+    pub cluster_has_served: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendRequest {

@@ -100,3 +100,13 @@ pub(super) fn check(core: &Core, hello: &Hello, twin_marker: Option<&Path>) -> i
     core.shared.raft.fail(why);
     Err(io::Error::other("this member has lost its data"))
 }
+
+/// Whether this member is a founder that no leader has sent an entry. It must not vote in a cluster that is past its first start:
+/// it may have lost entries that it acknowledged while the candidate was down, which neither of them can know.
+///
+/// A member that joined has no such gap, because a quorum confirmed that it had not served. Its log is empty, without entry 0.
+pub(super) fn may_have_lost_data(core: &Core) -> bool {
+    core.shared.raft.has_only_initial_membership()
+        && core.shared.peers.lineage().lock().is_new
+        && !planted(Mutant::EmptyMemberVotes)
+}

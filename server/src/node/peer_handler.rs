@@ -52,6 +52,7 @@ pub struct Acceptor {
     background: Handle,
     seeds: Arc<AtomicU64>,
     members: Arc<Mutex<BTreeMap<u64, Arc<Member>>>>,
+    abstentions: Arc<LogThrottle<()>>,
 }
 
 /// One incarnation of a peer.
@@ -81,6 +82,7 @@ impl Acceptor {
             background,
             seeds: Arc::new(AtomicU64::new(seed)),
             members: Arc::default(),
+            abstentions: Arc::default(),
         }
     }
 
@@ -177,8 +179,7 @@ impl Acceptor {
             Purpose::Offer => peers.offered(&hello, stream),
             Purpose::Calls | Purpose::Renewals | Purpose::Heartbeats => {
                 let member = self.member(&hello);
-                self.runtime
-                    .spawn(this.serve_calls(stream, member, hello.serial));
+                self.runtime.spawn(this.serve_calls(stream, member, hello));
             }
             Purpose::Append => {
                 let appends = async move {
@@ -287,7 +288,7 @@ impl Acceptor {
         }
     }
 
-    async fn serve_calls(self, mut stream: PeerStream, member: Arc<Member>, serial: u64) {
+    async fn serve_calls(self, mut stream: PeerStream, member: Arc<Member>, hello: Hello) {
         while let Some(frame) = stream.rx.next().await {
             let Some(frame::Kind::Call(call)) = frame.kind else {
                 return;
@@ -299,7 +300,7 @@ impl Acceptor {
             // One task per call, because a vote waits for the disk and a proposal for quorum.
             self.runtime.spawn(raft::seeded(
                 seed,
-                this.handle_call(call, tx, member, serial),
+                this.handle_call(call, tx, member, hello.serial, hello.cluster_has_served),
             ));
         }
     }
@@ -310,6 +311,7 @@ impl Acceptor {
         tx: mpsc::Sender<Frame>,
         member: Arc<Member>,
         serial: u64,
+        cluster_has_served: bool,
     ) {
         let id = call.id;
         let asker = |term| ReadRequester {
@@ -363,6 +365,11 @@ impl Acceptor {
                 "this member is out of service",
             ),
             Some(call::Question::Health(_)) => reply::Answer::Health(self.core.health_report()),
+            Some(call::Question::Vote(_) | call::Question::PreVote(_))
+                if cluster_has_served && lineage::may_have_lost_data(&self.core) =>
+            {
+                self.abstain(member.id)
+            }
             _ => Box::pin(self.consensus(&call)).await,
         };
         let reply = Reply {
@@ -371,6 +378,18 @@ impl Acceptor {
         };
         let kind = Some(frame::Kind::Reply(reply));
         let _ = tx.send(Frame { kind }).await;
+    }
+
+    fn abstain(&self, candidate: u64) -> reply::Answer {
+        if self.abstentions.should_log(()) {
+            tracing::warn!(
+                candidate = format!("{candidate:x}"),
+                "not voting: this member started without data in a cluster that is already running, so it may have lost \
+                 acknowledged writes. Start the other members, which can elect a leader without this one. If they are \
+                 permanently lost, restart one survivor with --force-new-cluster and then add the other members to it"
+            );
+        }
+        refuse(refused::Reason::Unavailable, "this member has no data yet")
     }
 
     async fn consensus(&self, call: &Call) -> reply::Answer {

@@ -35,6 +35,7 @@ impl Lineage {
             cluster_incarnation: self.incarnation,
             from_is_new: self.is_new,
             to_has_served: self.served.contains(&hello.to),
+            cluster_has_served: !self.served.is_empty(),
             ..hello
         }
     }

@@ -32,6 +32,11 @@ impl Raft {
         self.last_log_id().map_or(0, |id| id.index)
     }
 
+    /// Whether the log consists of entry 0, which each founder derives from its flags.
+    pub fn has_only_initial_membership(&self) -> bool {
+        self.last_log_id().is_some_and(|id| id.index == 0)
+    }
+
     /// Returns the indexes of the last durable entry and of the last appended entry.
     pub fn sync_progress(&self) -> (u64, u64) {
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);

@@ -1,7 +1,9 @@
 //! Members that an orchestrator restarts with empty disks.
 
+use baton_test_cluster::process::Cluster;
+
 use crate::baton;
-use crate::support::{TIMEOUT, start_cluster, startup_error};
+use crate::support::{TIMEOUT, start_cluster, startup_error, until_logged};
 
 #[tokio::test]
 async fn a_twin_that_has_met_a_survivor_does_not_start_again() {
@@ -23,4 +25,22 @@ async fn a_twin_that_has_met_a_survivor_does_not_start_again() {
         error.contains("the data of the original cluster"),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn a_founder_without_data_waits_until_the_others_have_quorum() {
+    let mut cluster = Cluster::new(&baton(), 3).unwrap();
+    for member in &mut cluster.members[..2] {
+        member.start().unwrap();
+    }
+    cluster.ready().await.unwrap();
+    cluster.members[1].kill();
+    cluster.members[2].start().unwrap();
+    until_logged(
+        &cluster.members[2],
+        "the members that respond have no quorum",
+    )
+    .await;
+    cluster.members[1].start().unwrap();
+    cluster.ready().await.unwrap();
 }

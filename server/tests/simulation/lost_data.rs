@@ -59,6 +59,40 @@ fn an_emptied_member_stops_instead_of_electing_a_stale_one() {
 }
 
 #[test]
+fn an_emptied_member_does_not_elect_members_that_missed_its_first_start() {
+    with_seeds(3, |_, cluster| async move {
+        let late = MEMBERS;
+        restart_empty(&cluster, &[1, 2, 3, 4]).await;
+        cluster.disks(late).wipe();
+        cluster.hashes.lock().clear();
+        let leader = cluster.leader();
+        let others: Vec<u64> = (1..late).filter(|id| *id != leader).collect();
+        for &id in [leader].iter().chain(&others) {
+            cluster.publish(&cluster.options(id, 1)).await;
+        }
+        sleep(ELECTION).await;
+        let stale = &others[1..];
+        for &id in stale {
+            cluster.crash(id).await;
+        }
+        cluster.start_member(late).await;
+        cluster.publish(&cluster.options(late, 1)).await;
+        cluster.put(10).await;
+
+        restart_empty(&cluster, &[late]).await;
+        for &id in stale {
+            cluster.start_member(id).await;
+        }
+        sleep(10 * ELECTION).await;
+        let core = cluster.core(stale[0]).unwrap();
+        assert!(core.read_barrier().await.is_err());
+        cluster.start_member(leader).await;
+        while core.read_barrier().await.is_err() {}
+        assert_eq!(all_keys(&core).len(), 10);
+    });
+}
+
+#[test]
 fn clients_of_a_twin_see_another_cluster_id() {
     let [original, twin] = with_cluster(1, |cluster| async move { form_twin(&cluster).await });
     assert_eq!(original, batond::node::sim::CLUSTER_ID);

@@ -113,13 +113,9 @@ async fn find_membership(
                  the member there first"
             }
             Some(running) if !running.members.is_empty() && (joins || is_its_own(&running)) => {
-                let membership = join(config, &running).await;
-                // A founding member may itself be needed for the quorum that would confirm the membership.
-                let is_first = |membership: &Membership| {
-                    !joins && membership.identity.member_id == bootstrap.member_id
-                };
-                if !running.may_be_old || membership.as_ref().is_ok_and(is_first) {
-                    return membership.inspect(log_join);
+                // A stale member cannot tell a founder that starts late from one that has served since and lost its data.
+                if !running.may_be_old {
+                    return join(config, &running).await.inspect(log_join);
                 }
                 "the members that respond have no quorum, so their member list may be stale; retrying until quorum is restored. \
                  If quorum is permanently lost, restart one member with --force-new-cluster and then add the other members to \
