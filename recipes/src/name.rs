@@ -4,10 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use baton_client::mvccpb::KeyValue;
-use baton_recipes_core::name::{self, NameError};
+use baton_recipes_core::name::{self, Interface, NameError, Recipe, WaitQueueNameError};
 use baton_recipes_core::wait_queue::{keys, lock};
 
 use crate::{Error, SessionId};
+
+const RESERVED_RULE: &str =
+    "must not be under \"baton.recipes\", which is reserved for recipe keys: choose another";
 
 /// The name of a lock or an election. As in etcd, a waiter's key is `name/` followed by its lease in hexadecimal.
 ///
@@ -29,13 +32,18 @@ impl Name {
     /// [`Error::Invalid`] if this is not a valid name of a lock or an election.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let name = &*self.0;
-        let error = match name::check_path(name) {
-            Err(NameError::Empty) => "must not be empty",
-            _ if name.contains('\0') => "must not contain a NUL character",
-            Err(NameError::Slash) => {
+        // The library has the same rules for both recipes.
+        let error = match name::check_wait_queue(name.as_bytes(), Recipe::Lock, Interface::Library)
+        {
+            Ok(()) => return Ok(()),
+            Err(WaitQueueNameError::Path(NameError::Empty)) => "must not be empty",
+            Err(WaitQueueNameError::Path(NameError::Slash)) => {
                 "must not end with '/', which separates a name from its waiters: remove the trailing '/'"
             }
-            Ok(()) => return check_unreserved(name).map_err(Error::Invalid),
+            Err(WaitQueueNameError::Nul) => "must not contain a NUL character",
+            Err(WaitQueueNameError::Reserved | WaitQueueNameError::WaiterSegment(_)) => {
+                RESERVED_RULE
+            }
         };
         Err(Error::Invalid(format!("name {name:?} {error}")))
     }
@@ -83,9 +91,7 @@ pub(crate) fn check_path(what: &str, name: &str) -> Result<(), Error> {
 /// Rejects a reserved name. The error is a message for the user.
 pub(crate) fn check_unreserved(name: &str) -> Result<(), String> {
     match name::is_reserved(name.as_bytes()) {
-        true => Err(format!(
-            "name {name:?} must not be under \"baton.recipes\", which is reserved for recipe keys: choose another"
-        )),
+        true => Err(format!("name {name:?} {RESERVED_RULE}")),
         false => Ok(()),
     }
 }

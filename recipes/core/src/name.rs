@@ -2,14 +2,20 @@
 //!
 //! | Name of | Rules |
 //! | --- | --- |
-//! | Lock, election, service, group | [`check_path`], not [`is_reserved`] |
+//! | Lock, election | [`check_wait_queue`] |
+//! | Service, group | [`check_path`], not [`is_reserved`] |
 //! | Barrier | not empty, not [`is_reserved`] |
 //! | Queue, semaphore, counter, latch, once, member | [`check_segment`] |
 //!
-//! The interfaces differ in two ways: the Rust library also rejects NUL in the name of a lock or an election, and the server
-//! accepts the lock of a once ([`is_reserved_lock`]). Each interface words its own errors.
+//! Each interface words its own errors.
 
 use crate::{RESERVED, run_once};
+
+/// The segment under which the readers of a lock wait. `+` sorts before `-` and the digits, so all exclusive waiters form one range.
+pub const READERS: &str = "+readers";
+
+/// The segment under which a session's further exclusive holds wait. It sorts after [`READERS`].
+pub const WRITERS: &str = "+writers";
 
 /// The rule that a name breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +31,7 @@ pub enum NameError {
 /// # Errors
 /// The name is empty or contains `/`.
 pub fn check_segment(name: &str) -> Result<(), NameError> {
-    check(name, name.contains('/'))
+    check(name.as_bytes(), name.contains('/'))
 }
 
 /// Validates a name that becomes the directory of its keys, `<name>/`.
@@ -33,10 +39,10 @@ pub fn check_segment(name: &str) -> Result<(), NameError> {
 /// # Errors
 /// The name is empty, or ends with `/`, which would put its keys in the directory of another name.
 pub fn check_path(name: &str) -> Result<(), NameError> {
-    check(name, name.ends_with('/'))
+    check(name.as_bytes(), name.ends_with('/'))
 }
 
-fn check(name: &str, has_bad_slash: bool) -> Result<(), NameError> {
+fn check(name: &[u8], has_bad_slash: bool) -> Result<(), NameError> {
     if name.is_empty() {
         Err(NameError::Empty)
     } else if has_bad_slash {
@@ -52,9 +58,74 @@ pub fn is_reserved(name: &[u8]) -> bool {
     name.starts_with(reserved) || reserved.strip_suffix(b"/") == Some(name)
 }
 
-/// Like [`is_reserved`], but allows `baton.recipes/once/<name>/line`, which clients without a library acquire by name.
-pub fn is_reserved_lock(name: &[u8]) -> bool {
-    is_reserved(name) && !run_once::is_lock(name)
+/// A recipe whose name is the directory of a wait queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipe {
+    /// An exclusive or shared lock.
+    Lock,
+    /// An election.
+    Election,
+}
+
+/// A way to acquire. Each accepts the names that its first release accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interface {
+    /// etcd's lock and election services.
+    Etcd,
+    /// `Hold`, and the other RPCs of `baton.v1` that name a lock or an election.
+    Rpc,
+    /// `Acquire`.
+    Session,
+    /// The Rust library and `batonctl`.
+    Library,
+}
+
+/// The rule that the name of a lock or an election breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitQueueNameError {
+    /// The name is not a valid [path](check_path).
+    Path(NameError),
+    /// The name contains NUL.
+    Nul,
+    /// The name [is reserved](is_reserved).
+    Reserved,
+    /// The name has this segment, so its keys would look like the numbered waiters of another lock.
+    WaiterSegment(&'static str),
+}
+
+/// Validates the name of a lock or an election.
+///
+/// # Errors
+/// The name breaks a rule of `interface`.
+pub fn check_wait_queue(
+    name: &[u8],
+    recipe: Recipe,
+    interface: Interface,
+) -> Result<(), WaitQueueNameError> {
+    if interface == Interface::Library && name.contains(&0) {
+        return Err(WaitQueueNameError::Nul);
+    }
+    // Clients without the library acquire the lock of a run-once task by name.
+    let may_name_task = recipe == Recipe::Lock && interface != Interface::Library;
+    if is_reserved(name) && !(may_name_task && run_once::is_lock(name)) {
+        return Err(WaitQueueNameError::Reserved);
+    }
+    if interface != Interface::Etcd {
+        check(name, name.ends_with(b"/")).map_err(WaitQueueNameError::Path)?;
+    }
+    // A session reads its holds back from their keys.
+    if interface == Interface::Session {
+        let mut segments = name.split(|byte| *byte == b'/');
+        let as_reserved = |segment| {
+            [READERS, WRITERS]
+                .into_iter()
+                .find(|it| it.as_bytes() == segment)
+        };
+        if let Some(segment) = segments.find_map(as_reserved) {
+            return Err(WaitQueueNameError::WaiterSegment(segment));
+        }
+    }
+    Ok(())
 }
 
 /// Percent-encodes `%` and `/`, which turns a path into one segment.
@@ -79,9 +150,13 @@ mod tests {
 
     #[test]
     fn the_lock_of_a_once_is_the_only_allowed_reserved_lock() {
-        assert!(!is_reserved_lock(b"baton.recipes/once/a/line"));
+        let check = |name: &str| {
+            let name = format!("{RESERVED}{name}");
+            check_wait_queue(name.as_bytes(), Recipe::Lock, Interface::Rpc)
+        };
+        assert_eq!(check("once/a/line"), Ok(()));
         for name in ["once//line", "once/a/b/line", "queue/a/line"] {
-            assert!(is_reserved_lock(format!("{RESERVED}{name}").as_bytes()));
+            assert_eq!(check(name), Err(WaitQueueNameError::Reserved));
         }
     }
 

@@ -26,7 +26,7 @@ use prost::Message;
 
 use crate::txn::{delete, get, if_attached, if_created, if_modified, nested, put, response, when};
 use crate::wait_queue::lock::MULTI_LOCK_MAX;
-use crate::wait_queue::{Position, keys};
+use crate::wait_queue::{Plan, Position, keys};
 
 /// Maximum size of a session's label.
 pub const LABEL_BYTES_MAX: usize = 1024;
@@ -176,27 +176,23 @@ impl StoredHold {
 
 /// One attempt to create a hold.
 #[derive(Clone, Debug, Default)]
-pub struct Entry {
+pub struct Attempt {
     /// The record to store.
     pub record: HoldRecord,
-    /// Conditions for creating the hold.
-    pub conditions: Vec<Compare>,
-    /// Conditions under which the hold is granted at once, or `None` if conditions cannot tell.
-    pub if_free: Option<Vec<Compare>>,
-    /// The writes of the hold's keys.
-    pub writes: Vec<RequestOp>,
-    /// Whether the hold ends if `conditions` fail. Otherwise the attempt has no effect, and another can follow.
+    /// The conditions and writes of the hold's keys.
+    pub plan: Plan,
+    /// Whether the hold ends if the plan's conditions fail. Otherwise the attempt has no effect, and another can follow.
     pub is_last: bool,
 }
 
-/// The outcome of an [`Entry`].
+/// The outcome of an [`Attempt`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Entered {
     /// This attempt created the hold.
     Created(StoredHold),
     /// An earlier attempt created the hold.
     Found(StoredHold),
-    /// The entry's conditions failed.
+    /// The plan's conditions failed.
     Refused,
     /// A hold with this or a higher ID has ended.
     Stale,
@@ -204,11 +200,14 @@ pub enum Entered {
     NoSession,
 }
 
-impl Entry {
+impl Attempt {
     /// Returns an attempt that creates nothing, and ends the hold unless an earlier attempt has created it.
     pub fn refusal(lease: i64) -> Self {
         Self {
-            conditions: vec![if_created(&ended_key(lease), 0)],
+            plan: Plan {
+                conditions: vec![if_created(&ended_key(lease), 0)],
+                ..Plan::default()
+            },
             is_last: true,
             ..Self::default()
         }
@@ -224,7 +223,7 @@ impl Entry {
             };
             put(&key, record.encode_to_vec().into(), lease)
         };
-        let store = match &self.if_free {
+        let store = match &self.plan.if_free {
             Some(if_free) => nested(TxnRequest {
                 compare: if_free.clone(),
                 success: vec![store(true)],
@@ -233,9 +232,12 @@ impl Entry {
             None => store(false),
         };
         let link = link_key(lease, id, &self.record).map(|key| put(&key, Bytes::new(), lease));
-        let writes = [store].into_iter().chain(link).chain(self.writes.clone());
+        let writes = [store]
+            .into_iter()
+            .chain(link)
+            .chain(self.plan.writes.clone());
         let create = TxnRequest {
-            compare: self.conditions.clone(),
+            compare: self.plan.conditions.clone(),
             success: writes.collect(),
             failure: Vec::from_iter(self.is_last.then(|| set_ended(lease, id))),
         };

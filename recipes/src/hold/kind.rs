@@ -1,7 +1,7 @@
 //! The kinds of holds, and the validation of a request for each.
 
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
-use baton_recipes_core::wait_queue::{keys, semaphore};
+use baton_recipes_core::wait_queue::{Mode, keys, semaphore};
 
 use crate::{Error, Name};
 
@@ -52,9 +52,16 @@ impl Kind {
         }
     }
 
-    /// Whether a session can have only one such hold of a name at a time.
-    pub(super) fn is_exclusive(self) -> bool {
-        !matches!(self, Self::Read | Self::Permits(_))
+    pub(super) fn mode(self) -> Mode {
+        match self {
+            Self::Mutex | Self::Election | Self::Queue | Self::Once | Self::MultiLock => {
+                Mode::Exclusive
+            }
+            Self::Candidate { priority } => Mode::Candidate { priority },
+            Self::Read => Mode::Shared,
+            Self::Write => Mode::Downgradable,
+            Self::Permits(request) => Mode::Permits(request),
+        }
     }
 
     /// # Errors

@@ -3,7 +3,7 @@
 //! A session has only one exclusive key per name, so its callers take turns within the process before they join the queue.
 //! Readers and permit holders run concurrently, each with its own number in its key.
 
-use baton_recipes_core::wait_queue::{Position, Rule, lock, semaphore};
+use baton_recipes_core::wait_queue::{Mode, Position, lock, semaphore};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::kind::Kind;
@@ -23,28 +23,28 @@ pub(super) struct Reservation {
 impl Reservation {
     /// Waits for the session's other callers. `names` must be sorted, so that two multi-locks cannot deadlock here.
     pub(super) async fn take(shared: &Shared, kind: Kind, names: &[Name]) -> Self {
-        let mut reservation = Self::default();
+        let (mut reservation, mode) = (Self::default(), kind.mode());
         for name in names {
-            if kind.is_exclusive() {
+            if let Some(position) = mode.sole_position(name.as_str(), shared.id.lease()) {
                 let Ok(turn) = shared.turns(&kind.turn(name)).acquire_owned().await else {
                     unreachable!("the semaphore is never closed");
                 };
-                reservation.add_exclusive(shared, kind, name, turn);
+                reservation.add(position, turn);
             }
-            reservation.add_numbered(shared, kind, name);
+            reservation.add_numbered(shared, mode, name.as_str());
         }
         reservation
     }
 
     /// Like [`take`](Self::take), but returns `None` instead of waiting.
     pub(super) fn try_take(shared: &Shared, kind: Kind, names: &[Name]) -> Option<Self> {
-        let mut reservation = Self::default();
+        let (mut reservation, mode) = (Self::default(), kind.mode());
         for name in names {
-            if kind.is_exclusive() {
+            if let Some(position) = mode.sole_position(name.as_str(), shared.id.lease()) {
                 let turn = shared.turns(&kind.turn(name)).try_acquire_owned().ok()?;
-                reservation.add_exclusive(shared, kind, name, turn);
+                reservation.add(position, turn);
             }
-            reservation.add_numbered(shared, kind, name);
+            reservation.add_numbered(shared, mode, name.as_str());
         }
         Some(reservation)
     }
@@ -54,33 +54,18 @@ impl Reservation {
         self.turns.push(turn);
     }
 
-    fn add_exclusive(&mut self, shared: &Shared, kind: Kind, name: &Name, turn: Turn) {
-        let (name, lease) = (name.as_str(), shared.id.lease());
-        let position = match kind {
-            Kind::Candidate { priority } => Position::candidate(name, priority, lease),
-            _ => Position::exclusive(name.as_bytes(), lease),
+    fn add_numbered(&mut self, shared: &Shared, mode: Mode, name: &str) {
+        let directory = match mode {
+            Mode::Shared | Mode::Downgradable => {
+                String::from_utf8_lossy(&lock::readers(name.as_bytes())).into_owned()
+            }
+            Mode::Permits(_) => semaphore::queue(name),
+            Mode::Exclusive | Mode::Candidate { .. } => return,
         };
-        self.add(position, turn);
-    }
-
-    fn add_numbered(&mut self, shared: &Shared, kind: Kind, name: &Name) {
-        let (name, lease) = (name.as_str(), shared.id.lease());
-        match kind {
-            Kind::Read | Kind::Write => {
-                let readers = lock::readers(name.as_bytes());
-                let (number, turn) = free_number(shared, &String::from_utf8_lossy(&readers));
-                let mut position = Position::shared(name, lease, number);
-                if kind == Kind::Write {
-                    position.rule = Rule::Standby;
-                }
-                self.add(position, turn);
-            }
-            Kind::Permits(request) => {
-                let (number, turn) = free_number(shared, &semaphore::queue(name));
-                let number = semaphore::Number::Client(number);
-                self.add(Position::permits(name, lease, number, request), turn);
-            }
-            _ => {}
+        let (number, turn) = free_number(shared, &directory);
+        let number = semaphore::Number::Client(number);
+        if let Some(position) = mode.numbered_position(name, shared.id.lease(), number) {
+            self.add(position, turn);
         }
     }
 }

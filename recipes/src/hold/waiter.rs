@@ -21,7 +21,7 @@ use baton_client::{
     pb,
 };
 use baton_recipes_core::wait_queue::txn::put_again;
-use baton_recipes_core::wait_queue::{Position, Rule, election, semaphore};
+use baton_recipes_core::wait_queue::{self, Position, Rule, election, semaphore};
 use bytes::Bytes;
 use futures_util::future::{select_all, try_join_all};
 
@@ -219,31 +219,15 @@ impl Waiter {
     }
 
     fn enter_txn(&self, value: &Bytes, conditions: Vec<Compare>, marker: i64) -> Txn {
-        let mut txn = Txn::new().when(self.shared.if_marker_is(marker));
-        for condition in conditions {
-            txn = txn.when(condition);
-        }
-        for position in &self.positions {
-            txn = txn.when(Compare::absent(&position.key));
-            if let Some(request) = position.request() {
-                txn.request
-                    .success
-                    .push(semaphore::init_limit(&position.name(), request.limit));
-            }
-        }
-        for read in self
-            .positions
-            .iter()
-            .flat_map(|position| step::reads(position, None))
-        {
-            txn = txn.then(read);
-        }
-        for key in self.keys() {
-            txn = txn
-                .then(Put::new(key, value).lease(self.shared.id.lease()))
-                .or_else(Get::key(key));
-        }
-        txn.or_else(self.shared.get_marker())
+        let entry = wait_queue::Entry {
+            positions: &self.positions,
+            lease: self.shared.id.lease(),
+            value,
+        };
+        let conditions = conditions.into_iter().map(|it| it.compare);
+        let reads = self.positions.iter().flat_map(|it| step::reads(it, None));
+        let request = entry.for_client(marker, conditions, reads.map(|it| it.request));
+        Txn { request }
     }
 
     fn is_semaphore(&self) -> bool {

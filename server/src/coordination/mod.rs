@@ -23,7 +23,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
-use baton_recipes_core::name;
+use baton_recipes_core::name::{self, Interface, Recipe};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -32,7 +32,7 @@ use crate::base::feature_level;
 use crate::core::{Core, scan};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
-use crate::rpc::validate::{check_unreserved, check_unreserved_lock};
+use crate::rpc::validate::{check_unreserved, wait_queue_name};
 use job_queue::JobQueues;
 use locks::wait_queue::WaitQueues;
 
@@ -89,21 +89,21 @@ pub(crate) fn check_segment(field: &str, name: &str) -> Result<(), RpcError> {
     name::check_segment(name).map_err(|error| RpcError::invalid_segment(field, name, error))
 }
 
-/// Validates the name of an election, a service or a group.
+/// Validates the name of a service, a group or a schedule.
 fn check_name(name: String) -> Result<String, RpcError> {
     check_unreserved(name.as_bytes())?;
-    check_directory("name", name)
-}
-
-/// Validates the name of a lock.
-fn check_lock(name: String) -> Result<String, RpcError> {
-    check_unreserved_lock(name.as_bytes())?;
-    check_directory("lock name", name)
-}
-
-fn check_directory(field: &str, name: String) -> Result<String, RpcError> {
-    name::check_path(&name).map_err(|error| RpcError::invalid_path(field, &name, error))?;
+    name::check_path(&name).map_err(|error| RpcError::invalid_path("name", &name, error))?;
     Ok(name)
+}
+
+/// Validates the name of a lock in a call that does not acquire it.
+fn check_lock(name: String) -> Result<String, RpcError> {
+    wait_queue_name(name.as_bytes(), Recipe::Lock, Interface::Rpc).map(|()| name)
+}
+
+/// Validates the name of an election in a call that does not campaign.
+fn check_election(name: String) -> Result<String, RpcError> {
+    wait_queue_name(name.as_bytes(), Recipe::Election, Interface::Rpc).map(|()| name)
 }
 
 /// Reads one key from this member's state, without a read barrier.

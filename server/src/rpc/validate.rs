@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use baton_recipes_core::name::{is_reserved, is_reserved_lock};
+use baton_recipes_core::name::{self, Interface, Recipe, WaitQueueNameError, is_reserved};
 use bytes::Bytes;
 
 use super::error::RpcError;
@@ -231,12 +231,30 @@ pub(crate) fn check_unreserved(name: &[u8]) -> Result<(), RpcError> {
     }
 }
 
-/// Like [`check_unreserved`], for a lock. Accepts the lock of the once recipe, which clients without a library acquire by name.
-pub(crate) fn check_unreserved_lock(name: &[u8]) -> Result<(), RpcError> {
-    match is_reserved_lock(name) {
-        true => check_unreserved(name),
-        false => Ok(()),
-    }
+/// Validates the name of a lock or an election.
+pub(crate) fn wait_queue_name(
+    name: &[u8],
+    recipe: Recipe,
+    interface: Interface,
+) -> Result<(), RpcError> {
+    name::check_wait_queue(name, recipe, interface).map_err(|error| {
+        let name = String::from_utf8_lossy(name);
+        let field = match recipe {
+            Recipe::Lock => "lock name",
+            Recipe::Election => "name",
+        };
+        match error {
+            WaitQueueNameError::Path(error) => RpcError::invalid_path(field, &name, error),
+            WaitQueueNameError::Nul => RpcError::InvalidField(format!("{field} must not contain NUL").into()),
+            WaitQueueNameError::Reserved => RpcError::ReservedName(name.into()),
+            WaitQueueNameError::WaiterSegment(segment) => {
+                let why = format!(
+                    "name {name:?} must not contain the segment {segment:?}, which is reserved for the keys of waiters: choose another name"
+                );
+                RpcError::InvalidSessionRequest(why.into())
+            }
+        }
+    })
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 
+use baton_recipes_core::name::{READERS, WRITERS};
 use baton_recipes_core::wait_queue::keys::SEMAPHORES;
-use baton_recipes_core::wait_queue::lock::{READERS, WRITERS};
 use baton_recipes_core::wait_queue::semaphore;
 use baton_recipes_core::{RESERVED, run_once};
 use smallvec::SmallVec;

@@ -11,7 +11,7 @@ use crate::entry::KeyEntry;
 use crate::key_range::KeyRange;
 use crate::{Holder, State};
 
-/// First feature level at whose commands a [numbered writer](lock::WRITERS) counts as a holder, for write guards and the hold
+/// First feature level at whose commands a [numbered writer](baton_recipes_core::name::WRITERS) counts as a holder, for write guards and the hold
 /// history. The level in the command selects the rule, so that members of all releases apply the command alike.
 pub const NUMBERED_WRITERS_LEVEL: u32 = 13;
 

@@ -22,15 +22,10 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
 use super::keys::{self, Range, split_last};
+use crate::name::{READERS, WRITERS};
 
 /// Maximum number of locks in a multi-lock. etcd allows 128 operations in a transaction, and each lock needs two.
 pub const MULTI_LOCK_MAX: usize = 60;
-
-/// The segment under which readers wait. `+` sorts before `-` and the digits, so all exclusive waiters form one range.
-pub const READERS: &str = "+readers";
-
-/// The segment under which a session's further exclusive holds wait. It sorts after [`READERS`].
-pub const WRITERS: &str = "+writers";
 
 /// Returns the key of a numbered writer.
 pub(super) fn writer(name: &str, number: u32, lease: i64) -> Bytes {
@@ -73,11 +68,6 @@ pub fn write_lock_of(directory: &str) -> Option<&str> {
 pub fn of_directory(directory: &str) -> &str {
     let numbered = read_lock_of(directory).or_else(|| write_lock_of(directory));
     numbered.unwrap_or(directory)
-}
-
-/// Returns the segment of `name` that makes its keys look like the numbered waiters of another lock, if there is one.
-pub fn reserved_segment(name: &str) -> Option<&str> {
-    name.split('/').find(|it| [READERS, WRITERS].contains(it))
 }
 
 /// Whether `key`, which is attached to `lease`, is a session's holder or waiter of the lock `name`.

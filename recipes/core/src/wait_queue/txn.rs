@@ -2,6 +2,7 @@
 //!
 //! Each is conditional on the key's create revision, so a request that arrives late never touches a newer key of the same name.
 
+use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::response_op::Response;
 use baton_proto::etcdserverpb::{
@@ -21,6 +22,18 @@ pub fn if_empty(range: Range) -> Compare {
 /// Condition that every key in a range was created at `create_revision`: one waiter is alone in its queue.
 pub fn if_only((start, end): Range, create_revision: i64) -> Compare {
     over(if_created(&start, create_revision), end)
+}
+
+/// Request for the oldest key of a range.
+pub fn first_created((key, range_end): Range) -> RangeRequest {
+    RangeRequest {
+        key,
+        range_end,
+        limit: 1,
+        sort_order: SortOrder::Ascend.into(),
+        sort_target: SortTarget::Create.into(),
+        ..RangeRequest::default()
+    }
 }
 
 /// Operation that reads `key` without its value.

@@ -5,6 +5,7 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v3electionpb as pb;
+use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::txn;
 use baton_state_machine::KeyRange;
 use tonic::{Request, Response, Status};
@@ -16,7 +17,7 @@ use crate::coordination::locks::wait_queue;
 use crate::core::admission::txn_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
-use crate::rpc::validate::check_unreserved;
+use crate::rpc::validate::wait_queue_name;
 use crate::rpc::{header, metadata};
 
 /// The `Election` service.
@@ -88,7 +89,7 @@ impl pb::election_server::Election for Election {
         let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.get_ref();
-        check_unreserved(name)?;
+        wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
         let value = Some(value.clone());
         let held = self
             .coordinator
@@ -134,7 +135,7 @@ impl pb::election_server::Election for Election {
     ) -> Result<Response<pb::LeaderResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
         let name = &request.get_ref().name;
-        check_unreserved(name)?;
+        wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
         let first = self.first(&caller, name).await;
         Ok(Response::new(first.map_err(RpcError::into_wrapped_status)?))
     }
@@ -149,7 +150,7 @@ impl pb::election_server::Election for Election {
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let name = &request.get_ref().name;
-        check_unreserved(name)?;
+        wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
         Ok(Response::new(etcd_observe::leaders(
             self.coordinator.clone(),
             caller,

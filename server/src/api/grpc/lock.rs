@@ -5,6 +5,7 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v3lockpb as pb;
+use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
 use tonic::metadata::MetadataMap;
@@ -16,7 +17,7 @@ use crate::coordination::locks::metrics::Kind;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
 use crate::rpc::metadata::FENCING_TOKEN;
-use crate::rpc::validate::check_unreserved_lock;
+use crate::rpc::validate::wait_queue_name;
 
 /// The `Lock` service.
 pub(super) struct Lock {
@@ -120,7 +121,7 @@ impl pb::lock_server::Lock for Lock {
         let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let pb::LockRequest { name, lease } = request.get_ref();
-        check_unreserved_lock(name)?;
+        wait_queue_name(name, Recipe::Lock, Interface::Etcd)?;
         let held = self
             .coordinator
             .hold(&caller, Kind::Lock, request.metadata(), name, *lease, None)

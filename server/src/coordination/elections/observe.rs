@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::coordination::common::ChangeListener;
 use crate::coordination::locks::status;
 use crate::coordination::locks::wait_queue::first_created;
-use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_name};
+use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_election};
 use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
@@ -24,7 +24,7 @@ pub(crate) async fn observe(
     responses: &Responses<pb::ObserveElectionResponse>,
 ) -> Result<(), RpcError> {
     let core = coordinator.core();
-    let election = KeyRange::directory(check_name(request.election)?.as_bytes());
+    let election = KeyRange::directory(check_election(request.election)?.as_bytes());
     core.read_barrier().await?;
     let caller = &coordinator.established(caller)?;
     let (mut sent, mut keepalive_at) = (None, Instant::now());

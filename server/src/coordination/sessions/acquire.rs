@@ -5,21 +5,22 @@ use baton_proto::log::{Caller, HoldRecord};
 use baton_proto::v1 as pb;
 use baton_proto::v1::hold_status::State;
 use baton_proto::v1::{acquire_request, hold_request};
+use baton_recipes_core::name::Interface;
 use baton_recipes_core::priority::Priority;
-use baton_recipes_core::session_holds::{Entered, Entry, StoredHold, registration_key};
-use baton_recipes_core::txn::{if_created, if_modified, put};
-use baton_recipes_core::wait_queue::semaphore::{Request, init_limit};
-use baton_recipes_core::wait_queue::{Position, Rule, lock};
+use baton_recipes_core::session_holds::{Attempt, Entered, StoredHold, registration_key};
+use baton_recipes_core::txn::{if_modified, put};
+use baton_recipes_core::wait_queue::semaphore::Request;
+use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule};
 use bytes::Bytes;
 
 use super::check_id;
 use super::status::Tracked;
-use super::target::Target;
+use super::target::{Options, Target};
 use crate::base::chaos::{Mutant, planted};
 use crate::coordination::common::lease::check_session;
 use crate::coordination::discovery::presence::Presence;
 use crate::coordination::locks::metrics::Waiting;
-use crate::coordination::locks::wait_queue::{WaitError, if_free};
+use crate::coordination::locks::wait_queue::WaitError;
 use crate::coordination::{Coordinator, shards};
 use crate::core::admission::txn_cost;
 use crate::core::scan;
@@ -63,24 +64,6 @@ pub(crate) async fn acquire(
     Ok(status)
 }
 
-/// Rejects the name of a lock or election whose keys would be read back as the numbered waiters of another lock.
-fn check_names(target: &Target) -> Result<(), RpcError> {
-    let names = match target {
-        Target::Locks { names, .. } => &names[..],
-        Target::Leadership { name, .. } => std::slice::from_ref(name),
-        _ => &[],
-    };
-    for name in names {
-        if let Some(segment) = lock::reserved_segment(name) {
-            let why = format!(
-                "name {name:?} must not contain the segment {segment:?}, which is reserved for the keys of waiters: choose another name"
-            );
-            return Err(RpcError::InvalidSessionRequest(why.into()));
-        }
-    }
-    Ok(())
-}
-
 impl<'a> Acquisition<'a> {
     fn parse(
         coordinator: &'a Coordinator,
@@ -116,30 +99,23 @@ impl<'a> Acquisition<'a> {
         if request.worker.is_some() && !matches!(what, Of::ShardGroup(_)) {
             return Err(invalid("`worker` applies only to a `shard_group`".into()));
         }
-        let mut hold = pb::HoldRequest {
-            what: Some(match what {
-                Of::Lock(name) => What::Lock(name),
-                Of::Election(name) => What::Election(name),
-                Of::Semaphore(name) => What::Semaphore(name),
-                Of::Service(name) => What::Service(name),
-                Of::Group(name) => What::Group(name),
-                Of::ShardGroup(name) => {
-                    let worker = shards::worker::admit(coordinator, caller, &name, &request)?;
-                    return Ok(call(Target::Presence(worker), Bytes::new()));
-                }
-            }),
-            value: request.value,
-            read: request.read,
-            also: request.also,
-            permits: request.permits,
-            limit: request.limit,
-            instance: request.instance,
-            member: request.member,
-            ..pb::HoldRequest::default()
+        let options = Options::from(&request);
+        let what = match what {
+            Of::Lock(name) => What::Lock(name),
+            Of::Election(name) => What::Election(name),
+            Of::Semaphore(name) => What::Semaphore(name),
+            Of::Service(name) => What::Service(name),
+            Of::Group(name) => What::Group(name),
+            Of::ShardGroup(name) => {
+                let has_options = !(options.is_empty() && request.value.is_empty());
+                let worker = request.worker.as_ref();
+                let worker =
+                    shards::worker::admit(coordinator, caller, &name, worker, has_options)?;
+                return Ok(call(Target::Presence(worker), Bytes::new()));
+            }
         };
-        let target = Target::parse(&mut hold)?;
-        check_names(&target)?;
-        Ok(call(target, hold.value.into()))
+        let target = Target::parse(Some(what), options, &request.value, Interface::Session)?;
+        Ok(call(target, request.value.into()))
     }
 
     /// Creates the hold, or finds that an earlier call has. Also returns whether the hold is new.
@@ -147,11 +123,11 @@ impl<'a> Acquisition<'a> {
         let (lease, id) = (self.lease, self.id);
         let mut conflicts = 0;
         loop {
-            let entry = match &self.target {
+            let attempt = match &self.target {
                 Target::Presence(presence) => Box::pin(self.registration(presence)).await?,
                 _ => self.waiter(conflicts).await?,
             };
-            let (mut txn, is_last) = (entry.txn(lease, id), entry.is_last);
+            let (mut txn, is_last) = (attempt.txn(lease, id), attempt.is_last);
             if planted(Mutant::RetryAcquires) {
                 txn.compare.remove(0);
             } else if planted(Mutant::WatermarkIgnored) {
@@ -160,7 +136,7 @@ impl<'a> Acquisition<'a> {
             let (rpc, cost) = (&self.coordinator.rpc, txn_cost(&txn));
             let written = rpc.write_planned(self.caller, txn, Priority::Acquire, cost);
             let committed = written.await?;
-            match entry.outcome(lease, id, &committed.response, committed.revision) {
+            match attempt.outcome(lease, id, &committed.response, committed.revision) {
                 Entered::Created(hold) => return Ok((hold, true)),
                 Entered::Found(hold) if hold.record.checksum == self.checksum() => {
                     return Ok((hold, false));
@@ -206,34 +182,29 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Plans the entry into wait queues.
-    async fn waiter(&self, conflicts: u32) -> Result<Entry, RpcError> {
+    async fn waiter(&self, conflicts: u32) -> Result<Attempt, RpcError> {
         let positions = self.positions(conflicts);
-        let keys = || positions.iter().map(|position| &position.key);
+        if self.no_wait
+            && let Some(request) = positions[0].request()
+            && !Box::pin(self.has_free_permits(&positions[0], request)).await?
+        {
+            return Ok(Attempt::refusal(self.lease));
+        }
         let kind = match self.target {
-            Target::Leadership { .. } => Kind::Election,
+            Target::Election(_) => Kind::Election,
             _ => Kind::Lock,
         };
-        let write = |key| put(key, self.value.clone(), self.lease);
-        let mut entry = Entry {
-            record: self.record(kind, keys().cloned().collect()),
-            conditions: keys().map(|key| if_created(key, 0)).collect(),
-            if_free: None,
-            writes: keys().map(write).collect(),
-            is_last: self.no_wait,
+        let keys = positions.iter().map(|position| position.key.clone());
+        let entry = Entry {
+            positions: &positions,
+            lease: self.lease,
+            value: &self.value,
         };
-        if let Target::Permits { directory, request } = &self.target {
-            if self.no_wait && !Box::pin(self.has_free_permits(&positions[0], *request)).await? {
-                return Ok(Entry::refusal(self.lease));
-            }
-            entry.writes.push(init_limit(directory, request.limit));
-            return Ok(entry);
-        }
-        let mut if_free: Vec<_> = positions.iter().flat_map(if_free).collect();
-        if self.no_wait {
-            entry.conditions.append(&mut if_free);
-        }
-        entry.if_free = Some(if_free);
-        Ok(entry)
+        Ok(Attempt {
+            record: self.record(kind, keys.collect()),
+            plan: entry.for_session(self.no_wait),
+            is_last: self.no_wait,
+        })
     }
 
     /// Whether a try should join the semaphore's queue, where its key would delay other tries if it cannot acquire.
@@ -259,7 +230,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Plans a registration, which replaces any other of the same key.
-    async fn registration(&self, presence: &Presence) -> Result<Entry, RpcError> {
+    async fn registration(&self, presence: &Presence) -> Result<Attempt, RpcError> {
         let (key, lease) = (&presence.key, self.lease);
         let stored = scan::pair(self.coordinator.core(), key).await?;
         let stored = stored.unwrap_or_default();
@@ -267,14 +238,17 @@ impl<'a> Acquisition<'a> {
             true => Kind::Instance,
             false => Kind::Member,
         };
-        Ok(Entry {
-            record: self.record(kind, vec![key.clone()]),
+        let plan = Plan {
             conditions: vec![if_modified(key, stored.mod_revision)],
             if_free: Some(Vec::new()),
             writes: vec![
                 put(key, presence.value_replacing(&stored.value), lease),
                 put(&registration_key(lease, key), Bytes::new(), lease),
             ],
+        };
+        Ok(Attempt {
+            record: self.record(kind, vec![key.clone()]),
+            plan,
             is_last: false,
         })
     }

@@ -1,36 +1,80 @@
-//! The target of a `Hold` call: request validation, and the keys that follow from it.
+//! The target of a `Hold` or `Acquire` call: validation of the request, and the keys that follow from it.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 
 use baton_proto::v1 as pb;
 use baton_proto::v1::hold_request::What;
-use baton_recipes_core::wait_queue::keys::{self, release_request};
+use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
-use baton_recipes_core::wait_queue::{Position, semaphore};
+use baton_recipes_core::wait_queue::{self, Mode, Position, semaphore};
 use bytes::Bytes;
 
 use crate::coordination::discovery::presence::Presence;
 use crate::coordination::job_queue::Queue;
 use crate::coordination::locks::metrics::Kind;
 use crate::coordination::locks::status::semaphore_directory;
-use crate::coordination::{check_lock, check_name, run_once};
+use crate::coordination::run_once;
 use crate::rpc::error::RpcError;
+use crate::rpc::validate::wait_queue_name;
+
+/// Defines [`Options`] from the names of the requests' fields.
+macro_rules! options {
+    (both { $($field:ident: $type:ty,)* } hold { $($hold_field:ident: $hold_type:ty,)* }) => {
+        /// The fields of a request that apply only to some targets. Each target takes its own, and the rest must be unset.
+        #[derive(Default, PartialEq)]
+        pub(super) struct Options {
+            $($field: $type,)*
+            $($hold_field: $hold_type,)*
+        }
+
+        impl From<&pb::HoldRequest> for Options {
+            fn from(request: &pb::HoldRequest) -> Self {
+                Self {
+                    $($field: Clone::clone(&request.$field),)*
+                    $($hold_field: Clone::clone(&request.$hold_field),)*
+                }
+            }
+        }
+
+        impl From<&pb::AcquireRequest> for Options {
+            fn from(request: &pb::AcquireRequest) -> Self {
+                Self {
+                    $($field: Clone::clone(&request.$field),)*
+                    ..Self::default()
+                }
+            }
+        }
+    };
+}
+
+options! {
+    both {
+        read: bool,
+        also: Vec<String>,
+        permits: u32,
+        limit: u32,
+        instance: Option<pb::Instance>,
+        member: String,
+    }
+    hold {
+        priority: Option<u32>,
+        attempts: u32,
+        time_limit_ms: u32,
+    }
+}
+
+impl Options {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
 
 /// The resource that a call acquires.
-pub(crate) enum Target {
-    /// Sorted, without duplicates.
-    Locks {
-        names: Vec<String>,
-        is_read: bool,
-    },
-    Leadership {
-        name: String,
-        priority: Option<u16>,
-    },
-    Permits {
-        directory: String,
-        request: semaphore::Request,
-    },
+pub(super) enum Target {
+    /// Locks or permits.
+    Lock(wait_queue::Target),
+    Election(wait_queue::Target),
     Job {
         queue: Queue,
         /// A job that already has this many attempts is dead-lettered. 0 leaves the limit to the queue's policy.
@@ -40,101 +84,98 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    pub(crate) fn parse(request: &mut pb::HoldRequest) -> Result<Self, RpcError> {
-        let pb::HoldRequest {
-            read,
-            permits,
-            limit,
-            priority,
-            ..
-        } = *request;
-        let also = std::mem::take(&mut request.also);
-        let what = request.what.take();
-        let is_valid = match what {
-            Some(What::Lock(_)) => permits == 0 && limit == 0 && priority.is_none(),
-            Some(What::Semaphore(_)) => !read && also.is_empty() && priority.is_none(),
-            Some(What::Election(_)) => !read && also.is_empty() && permits == 0 && limit == 0,
-            Some(What::Queue(_) | What::Service(_) | What::Group(_) | What::Once(_)) | None => {
-                !read && also.is_empty() && permits == 0 && limit == 0 && priority.is_none()
-            }
-        };
-        let is_queue = matches!(what, Some(What::Queue(_)));
-        let is_service = matches!(what, Some(What::Service(_)));
-        let is_group = matches!(what, Some(What::Group(_)));
-        let is_valid = is_valid
-            && (is_queue || request.attempts == 0)
-            && (is_service || request.instance.is_none())
-            && (is_group || request.member.is_empty())
-            && (request.time_limit_ms == 0 || !(is_service || is_group));
-        if !is_valid {
-            return Err(RpcError::InapplicableOption);
+    pub(super) fn parse(
+        what: Option<What>,
+        mut options: Options,
+        value: &str,
+        interface: Interface,
+    ) -> Result<Self, RpcError> {
+        if !matches!(what, Some(What::Service(_) | What::Group(_))) {
+            options.time_limit_ms = 0;
         }
-        Ok(match what {
-            Some(What::Lock(name)) => {
-                let names = also.into_iter().chain([name]).map(check_lock);
-                let names = names.collect::<Result<BTreeSet<_>, _>>()?;
-                if names.len() > MULTI_LOCK_MAX {
-                    return Err(RpcError::TooManyLocks(names.len()));
-                }
-                Self::Locks {
-                    names: names.into_iter().collect(),
-                    is_read: read,
-                }
+        let target = match what {
+            Some(What::Lock(name)) => Self::locks(name, &mut options, interface),
+            Some(What::Election(name)) => Self::election(name, options.priority.take(), interface),
+            Some(What::Semaphore(name)) => {
+                let mode = Mode::Permits(semaphore::Request {
+                    wanted: take(&mut options.permits).max(1),
+                    limit: take(&mut options.limit).max(1),
+                });
+                semaphore_directory(&name).map(|it| Self::Lock(wait_queue::Target::new(it, mode)))
             }
-            Some(What::Election(name)) => Self::Leadership {
-                name: check_name(name)?,
-                priority: match priority {
-                    Some(priority) => {
-                        let too_large = |_| RpcError::too_large("priority", priority, u16::MAX);
-                        Some(u16::try_from(priority).map_err(too_large)?)
-                    }
-                    None => None,
-                },
-            },
-            Some(What::Semaphore(name)) => Self::Permits {
-                directory: semaphore_directory(&name)?,
-                request: semaphore::Request {
-                    wanted: permits.max(1),
-                    limit: limit.max(1),
-                },
-            },
-            Some(What::Queue(name)) => Self::Job {
-                queue: Queue::new(name)?,
-                attempts: request.attempts,
-            },
+            Some(What::Once(task)) => run_once::lock(&task)
+                .map(|name| Self::Lock(wait_queue::Target::new(name, Mode::Exclusive))),
+            Some(What::Queue(name)) => {
+                let attempts = take(&mut options.attempts);
+                Queue::new(name).map(|queue| Self::Job { queue, attempts })
+            }
             Some(What::Service(name)) => {
-                Self::Presence(Presence::instance(name, request.instance.take())?)
+                Presence::instance(name, options.instance.take()).map(Self::Presence)
             }
             Some(What::Group(name)) => {
-                let value = request.value.clone().into();
-                Self::Presence(Presence::member(name, &request.member, value)?)
+                let (member, value) = (take(&mut options.member), value.to_owned());
+                Presence::member(name, &member, value.into()).map(Self::Presence)
             }
-            Some(What::Once(task)) => Self::Locks {
-                names: vec![run_once::lock(&task)?],
-                is_read: false,
-            },
-            None => return Err(RpcError::MissingHoldTarget),
-        })
+            None => Err(RpcError::MissingHoldTarget),
+        };
+        match options.is_empty() {
+            true => target,
+            false => Err(RpcError::InapplicableOption),
+        }
+    }
+
+    fn locks(name: String, options: &mut Options, interface: Interface) -> Result<Self, RpcError> {
+        let mode = match take(&mut options.read) {
+            true => Mode::Shared,
+            false => Mode::Exclusive,
+        };
+        let check =
+            |name: String| wait_queue_name(name.as_bytes(), Recipe::Lock, interface).map(|()| name);
+        let names = take(&mut options.also).into_iter().chain([name]).map(check);
+        let names = Vec::from_iter(names.collect::<Result<BTreeSet<_>, _>>()?);
+        if names.len() > MULTI_LOCK_MAX {
+            return Err(RpcError::TooManyLocks(names.len()));
+        }
+        Ok(Self::Lock(wait_queue::Target { names, mode }))
+    }
+
+    fn election(
+        name: String,
+        priority: Option<u32>,
+        interface: Interface,
+    ) -> Result<Self, RpcError> {
+        wait_queue_name(name.as_bytes(), Recipe::Election, interface)?;
+        let mode = match priority {
+            Some(priority) => {
+                let too_large = |_| RpcError::too_large("priority", priority, u16::MAX);
+                let priority = u16::try_from(priority).map_err(too_large)?;
+                Mode::Candidate { priority }
+            }
+            None => Mode::Exclusive,
+        };
+        Ok(Self::Election(wait_queue::Target::new(name, mode)))
+    }
+
+    fn queued(&self) -> Option<&wait_queue::Target> {
+        match self {
+            Self::Lock(target) | Self::Election(target) => Some(target),
+            Self::Job { .. } | Self::Presence(_) => None,
+        }
+    }
+
+    /// Returns the directory of the semaphore, if the target is permits.
+    pub(super) fn semaphore(&self) -> Option<&str> {
+        let permits = self
+            .queued()
+            .filter(|it| matches!(it.mode, Mode::Permits(_)));
+        permits.map(wait_queue::Target::name)
     }
 
     /// Returns the positions that a session takes. `number` distinguishes its shared holds.
-    pub(crate) fn positions(&self, lease: i64, number: u32) -> Vec<Position> {
+    pub(super) fn positions(&self, lease: i64, number: u32) -> Vec<Position> {
         match self {
-            Self::Locks { names, is_read } => {
-                let position = |name: &String| match is_read {
-                    true => Position::shared(name, lease, number),
-                    false => Position::exclusive(name.as_bytes(), lease),
-                };
-                names.iter().map(position).collect()
-            }
-            Self::Leadership {
-                name,
-                priority: Some(priority),
-            } => vec![Position::candidate(name, *priority, lease)],
-            Self::Leadership { name, .. } => vec![Position::exclusive(name.as_bytes(), lease)],
-            Self::Permits { directory, request } => {
-                let number = semaphore::Number::Server(number);
-                vec![Position::permits(directory, lease, number, *request)]
+            Self::Lock(target) | Self::Election(target) => {
+                target.positions(lease, semaphore::Number::Server(number))
             }
             Self::Job { queue, .. } => vec![Position::exclusive(queue.line().as_bytes(), lease)],
             Self::Presence(_) => Vec::new(),
@@ -142,7 +183,7 @@ impl Target {
     }
 
     /// Returns the keys that the caller must be allowed to write.
-    pub(crate) fn keys(&self, lease: i64) -> Vec<Bytes> {
+    pub(super) fn keys(&self, lease: i64) -> Vec<Bytes> {
         let other = match self {
             Self::Presence(presence) => Some(presence.key.clone()),
             _ => self.leader_key(lease),
@@ -154,34 +195,21 @@ impl Target {
             .collect()
     }
 
-    /// Returns the key with which a candidate with a priority will lead. It waits with a key under `baton.recipes/`.
-    pub(crate) fn leader_key(&self, lease: i64) -> Option<Bytes> {
-        match self {
-            Self::Leadership {
-                name,
-                priority: Some(_),
-            } => Some(keys::waiter(name.as_bytes(), lease)),
-            _ => None,
-        }
+    /// See [`wait_queue::Target::leader_key`].
+    pub(super) fn leader_key(&self, lease: i64) -> Option<Bytes> {
+        self.queued()?.leader_key(lease)
     }
 
     /// Returns the keys that carry release requests for the holder.
-    pub(crate) fn release_requests(&self, lease: i64) -> Vec<Bytes> {
-        match self {
-            Self::Locks { names, .. } => {
-                let requests = names.iter().map(|name| release_request(name, lease));
-                requests.collect()
-            }
-            Self::Leadership { name, .. } => vec![release_request(name, lease)],
-            Self::Permits { directory, .. } => vec![release_request(directory, lease)],
-            Self::Job { .. } | Self::Presence(_) => Vec::new(),
-        }
+    pub(super) fn release_requests(&self, lease: i64) -> Vec<Bytes> {
+        self.queued()
+            .map_or_else(Vec::new, |it| it.release_requests(lease))
     }
 
-    pub(crate) fn kind(&self) -> Kind {
+    pub(super) fn kind(&self) -> Kind {
         match self {
-            Self::Locks { .. } | Self::Permits { .. } | Self::Presence(_) => Kind::Lock,
-            Self::Leadership { .. } => Kind::Election,
+            Self::Lock(_) | Self::Presence(_) => Kind::Lock,
+            Self::Election(_) => Kind::Election,
             Self::Job { .. } => Kind::Queue,
         }
     }

@@ -35,17 +35,11 @@ pub(crate) fn admit(
     coordinator: &Coordinator,
     caller: &Caller,
     group: &str,
-    request: &pb::AcquireRequest,
+    worker: Option<&pb::ShardWorker>,
+    has_other_options: bool,
 ) -> Result<Presence, RpcError> {
     let invalid = |why: &str| RpcError::InvalidShardRequest(why.into());
-    let worker = request
-        .worker
-        .as_ref()
-        .ok_or_else(|| invalid("a `shard_group` needs a `worker`"))?;
-    let has_other_options = request.read
-        || request.instance.is_some()
-        || (request.permits, request.limit) != (0, 0)
-        || !(request.also.is_empty() && request.member.is_empty() && request.value.is_empty());
+    let worker = worker.ok_or_else(|| invalid("a `shard_group` needs a `worker`"))?;
     if has_other_options {
         return Err(invalid(
             "a `shard_group` takes no options other than `worker`",

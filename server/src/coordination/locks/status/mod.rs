@@ -17,7 +17,7 @@ use baton_state_machine::KeyRange;
 use bytes::Bytes;
 
 use super::wait_queue::{first_created, limit_of};
-use crate::coordination::{Coordinator, check_lock, check_name};
+use crate::coordination::{Coordinator, check_election, check_lock};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
@@ -91,7 +91,7 @@ impl QueueName {
         };
         Ok(match self {
             Self::Lock(name) => exclusive(check_lock(name)?),
-            Self::Election(name) => exclusive(check_name(name)?),
+            Self::Election(name) => exclusive(check_election(name)?),
             Self::Semaphore(name) => {
                 let semaphore = semaphore_directory(&name)?;
                 let directory = KeyRange::directory(semaphore::queue(&semaphore).as_bytes());

@@ -81,7 +81,7 @@ impl WaitQueues {
             }
             let enqueue = Enqueue {
                 conditions: if_best(election, &candidate.key, candidacy.create_revision),
-                extra_ops: vec![delete(&candidate.key)],
+                also: Some(Box::new(delete(&candidate.key))),
                 is_own: true,
                 ..self.enqueue(caller, vec![leader.clone()], lease, value.clone())
             };

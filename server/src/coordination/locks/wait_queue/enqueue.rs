@@ -4,21 +4,17 @@ use std::sync::Arc;
 
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::response_op::Response;
-use baton_proto::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
-};
+use baton_proto::etcdserverpb::{Compare, PutRequest, RequestOp, TxnResponse};
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
-use baton_recipes_core::txn::{self, if_created, if_modified, op};
-use baton_recipes_core::wait_queue::txn::get_metadata;
-use baton_recipes_core::wait_queue::{Position, Rule};
+use baton_recipes_core::txn::{self, if_modified, op};
+use baton_recipes_core::wait_queue::{Entry, Position};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::key_refs::{Claim, KeyRef, KeyRefs};
-use super::position::{first_created, queue_of};
 use super::waiter::{WaitError, Waiter};
 use crate::core::{Committed, Core, ProposeError};
 
@@ -36,8 +32,8 @@ pub(super) struct Enqueue {
     pub(super) value: Option<Bytes>,
     /// Further conditions for creating the keys. They do not apply to keys that already exist.
     pub(super) conditions: Vec<Compare>,
-    /// Further operations of the transaction that creates the keys.
-    pub(super) extra_ops: Vec<RequestOp>,
+    /// A further operation of the transaction that creates the keys.
+    pub(super) also: Option<Box<RequestOp>>,
     /// Create revision of the keys to adopt. If it is set, no key is created.
     pub(super) resumes: Option<i64>,
     /// Whether the call [owns](KeyRef::own) the keys.
@@ -160,7 +156,12 @@ impl Enqueue {
         &self,
         caller: &mut oneshot::Sender<Result<Waiter, WaitError>>,
     ) -> Result<(Outcome, bool), WaitError> {
-        let create = self.create_if_missing();
+        let entry = Entry {
+            positions: &self.positions,
+            lease: self.lease,
+            value: &self.value.clone().unwrap_or_default(),
+        };
+        let create = entry.for_call(&self.conditions, self.also.as_deref());
         let retry_after = self.core.identity().request_timeout;
         let superseded = watch::Sender::new(false);
         let mut attempts = FuturesUnordered::new();
@@ -214,26 +215,6 @@ impl Enqueue {
             Outcome::of(known?, self.positions.len())?,
             has_unknown_attempt,
         ))
-    }
-
-    fn create_if_missing(&self) -> TxnRequest {
-        let keys = || self.positions.iter().map(|position| &position.key);
-        let first = match &self.positions[..] {
-            [only] if only.rule == Rule::Exclusive => Some(txn::range(RangeRequest {
-                keys_only: true,
-                ..first_created(&queue_of(only))
-            })),
-            _ => None,
-        };
-        let put = |key| txn::put(key, self.value.clone().unwrap_or_default(), self.lease);
-        let puts = keys().map(put).chain(self.extra_ops.iter().cloned());
-        let reads = keys().map(get_metadata);
-        let absent = keys().map(|key| if_created(key, 0));
-        TxnRequest {
-            compare: absent.chain(self.conditions.iter().cloned()).collect(),
-            success: puts.chain(first.clone()).collect(),
-            failure: reads.chain(first).collect(),
-        }
     }
 
     /// Rewrites the keys if they are `unchanged`, which cancels any pending removal of their previous version. Returns the new

@@ -35,8 +35,7 @@ use std::time::Duration;
 
 use baton_proto::log::Caller;
 use baton_recipes_core::txn::{put, when};
-use baton_recipes_core::wait_queue::semaphore::init_limit;
-use baton_recipes_core::wait_queue::{Rule, keys};
+use baton_recipes_core::wait_queue::{Rule, if_free, keys};
 use bytes::Bytes;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
@@ -55,7 +54,7 @@ use semaphore::Turnstiles;
 pub use baton_recipes_core::wait_queue::Position;
 pub use deadlock::{Actor, AllWaits, Wait};
 pub use key_refs::{Claim, KeyRef};
-pub use position::{first_created, if_free, keys_under, resumed};
+pub use position::{first_created, keys_under, resumed};
 pub use semaphore::limit_of;
 pub use waiter::{WaitError, Waiter};
 
@@ -218,15 +217,11 @@ impl WaitQueues {
             !positions.is_empty(),
             "a waiter needs at least one position"
         );
-        let init_limit = |it: &Position| {
-            it.request()
-                .map(|request| init_limit(&it.name(), request.limit))
-        };
         Enqueue {
             core: self.core.clone(),
             caller: caller.clone(),
             refs: Arc::clone(&self.refs),
-            extra_ops: positions.iter().filter_map(init_limit).collect(),
+            also: None,
             positions,
             lease,
             value,

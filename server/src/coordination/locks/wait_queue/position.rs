@@ -1,10 +1,8 @@
 //! Evaluates a [`Position`] against the state that this member has applied.
 
-use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use baton_proto::etcdserverpb::{Compare, RangeRequest};
+use baton_proto::etcdserverpb::RangeRequest;
 use baton_recipes_core::wait_queue::semaphore::permits_of;
-use baton_recipes_core::wait_queue::txn::if_empty;
-use baton_recipes_core::wait_queue::{Position, Rule, election, lock};
+use baton_recipes_core::wait_queue::{Position, Rule, lock, txn};
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
@@ -47,15 +45,7 @@ pub(super) fn successors<'a>(
 
 /// Returns a request for the oldest key of a queue.
 pub fn first_created(queue: &KeyRange) -> RangeRequest {
-    let (key, range_end) = queue.bounds_on_wire();
-    RangeRequest {
-        key,
-        range_end,
-        limit: 1,
-        sort_order: SortOrder::Ascend.into(),
-        sort_target: SortTarget::Create.into(),
-        ..RangeRequest::default()
-    }
+    txn::first_created(queue.bounds_on_wire())
 }
 
 /// Returns the newest key that blocks a lock's waiter. Semaphores and candidates have their own waiting logic.
@@ -69,27 +59,6 @@ pub(super) fn blocker<'a>(
         Rule::Exclusive => state.predecessor(&queue, create_revision),
         Rule::Shared => state.predecessor_but(&queue, &readers_of(position), create_revision),
         Rule::Permits(_) | Rule::Standby | Rule::Candidate => None,
-    }
-}
-
-/// Conditions under which a new waiter acquires, or a new candidate leads, without waiting. Permits must be counted instead.
-pub fn if_free(position: &Position) -> Vec<Compare> {
-    match position.rule {
-        Rule::Exclusive => vec![if_empty(position.queue.clone())],
-        Rule::Shared => lock::exclusive_ranges(position.directory())
-            .map(if_empty)
-            .into(),
-        Rule::Candidate => {
-            let (_, end) = election::same_priority(&position.key);
-            let at_least_as_good = (position.queue.0.clone(), end);
-            let election = position.leader().map(|leader| leader.queue);
-            election
-                .into_iter()
-                .chain([at_least_as_good])
-                .map(if_empty)
-                .collect()
-        }
-        Rule::Permits(_) | Rule::Standby => Vec::new(),
     }
 }
 

@@ -63,13 +63,11 @@ impl Hold {
                 Code::Replaced,
                 "somebody else has taken its place, or removed it",
             ),
-            Target::Leadership { .. } => Loss(
+            Target::Election(_) => Loss(
                 Code::Released,
                 "it was handed over, or somebody else released it",
             ),
-            Target::Locks { .. } | Target::Permits { .. } => {
-                Loss(Code::Released, "somebody else released it")
-            }
+            Target::Lock(_) => Loss(Code::Released, "somebody else released it"),
         }
     }
 

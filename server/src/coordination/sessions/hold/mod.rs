@@ -18,6 +18,7 @@ use std::time::Duration;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::hold_response::Event;
+use baton_recipes_core::name::Interface;
 use baton_state_machine::State;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -26,7 +27,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use super::hold::retention::Retention;
-use super::target::Target;
+use super::target::{Options, Target};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::base::core_thread::pausable;
@@ -136,7 +137,8 @@ impl Hold {
         let began = uptime();
         field_limits::hold(&request)?;
         let task = run_once::Task::open(&coordinator, &caller, &request).await?;
-        let target = Target::parse(&mut request)?;
+        let (what, options) = (request.what.take(), Options::from(&request));
+        let target = Target::parse(what, options, &request.value, Interface::Rpc)?;
         let is_joined = request.session != 0;
         if is_joined {
             // This member must have applied the session's existing keys.
@@ -345,13 +347,13 @@ impl Hold {
         }
         let fencing_token = held.create_revision();
         self.fencing_token.store(fencing_token, Ordering::Relaxed);
-        let limit = match &self.target {
-            Target::Permits { directory, .. } => {
+        let limit = match self.target.semaphore() {
+            Some(directory) => {
                 let stored = self.coordinator.wait_queues.limit(directory).await;
                 // The permits are held, so a failed read must not end the call.
                 stored.ok().flatten().unwrap_or_default()
             }
-            _ => 0,
+            None => 0,
         };
         let reported = pb::Held {
             fencing_token,
@@ -442,14 +444,15 @@ impl Hold {
         }
         let waiter = self.enter().await?;
         let mut timeout = pin!(sleep_or_pending(self.wait_timeout));
-        if let Target::Leadership { name, .. } = &self.target
+        if let Target::Election(election) = &self.target
             && waiter.is_candidacy()
         {
             let value = Some(self.value.clone());
             let lead = async {
-                let leader = coordinator
-                    .wait_queues
-                    .lead(caller, name, &waiter, lease, value);
+                let leader =
+                    coordinator
+                        .wait_queues
+                        .lead(caller, election.name(), &waiter, lease, value);
                 let leader = leader.await?;
                 coordinator.turn(caller, Kind::Election, &leader).await?;
                 Ok(leader)
@@ -544,7 +547,7 @@ impl Hold {
                 wait_queues.take_over(keys, lease).await?;
             }
             if self.is_try() {
-                if let Target::Permits { .. } = self.target {
+                if self.target.semaphore().is_some() {
                     // Free permits are counted locally, so the state must be current.
                     coordinator.core().read_barrier().await?;
                 }
