@@ -103,7 +103,7 @@ pub(crate) async fn set(
     }
     let subject = Some(subject);
     let quota = SetQuota { subject, limits };
-    coordinator.core().propose(caller, quota).await?;
+    coordinator.rpc.write_at_once(caller, quota).await?;
     Ok(())
 }
 
@@ -114,7 +114,7 @@ pub(crate) async fn remove(
 ) -> Result<(), RpcError> {
     let subject = Some(subject(request.prefix, request.queue, request.user)?);
     let quota = RemoveQuota { subject };
-    coordinator.core().propose(caller, quota).await?;
+    coordinator.rpc.write_at_once(caller, quota).await?;
     Ok(())
 }
 

@@ -3,13 +3,12 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
-    AddGuard, AssignToken, BeginStateHash, BindSession, Caller, DataDiffers, EndLeases, Expire,
-    GrantLease, KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
+    AddGuard, AssignToken, BeginStateHash, BindSession, DataDiffers, EndLeases, Expire, GrantLease,
+    KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
 };
 use baton_state_machine::{QueueStepOutcome, Response};
 
-/// The caller of a member's internal proposals, which bypass authorization.
-pub const INTERNAL_CALLER: Option<&Caller> = None;
+pub use super::overload::INTERNAL_CALLER;
 
 /// A change of the replicated state.
 pub trait Proposal {

@@ -15,6 +15,7 @@ use prost::Message;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::overload::Proposer;
 use super::proposal::Proposal;
 use super::{Committed, Core, Leadership};
 use crate::apply::pending_proposals::Outcome;
@@ -110,11 +111,11 @@ impl Core {
     /// See [`ProposeError`]: each variant says whether the outcome is known.
     pub fn propose<'a, P: Proposal>(
         &'a self,
-        caller: impl Into<Option<&'a Caller>>,
+        proposer: Proposer<'a>,
         proposal: P,
     ) -> impl Future<Output = Result<Committed<P::Response>, ProposeError>> {
         let started = Instant::now();
-        let proposed = self.propose_until_known(caller, proposal, std::future::pending());
+        let proposed = self.propose_until_known(proposer, proposal, std::future::pending());
         let failed = FailureGuard(true);
         let limit = self.shared.identity.request_timeout;
         tokio::time::timeout(limit, proposed).map(move |result| {
@@ -137,11 +138,11 @@ impl Core {
     /// See [`ProposeError`]: each variant says whether the outcome is known.
     pub fn propose_until_known<'a, P: Proposal>(
         &'a self,
-        caller: impl Into<Option<&'a Caller>>,
+        proposer: Proposer<'a>,
         proposal: P,
         superseded: impl Future<Output = ()>,
     ) -> impl Future<Output = Result<Committed<P::Response>, ProposeError>> {
-        let commit = self.commit(caller.into(), proposal.into_op(), superseded);
+        let commit = self.commit(proposer.caller(), proposal.into_op(), superseded);
         core_thread::pausable(commit).map(|committed| {
             let committed = committed?;
             let response = P::response(committed.response).ok_or(ApplyError::Malformed)?;

@@ -118,8 +118,12 @@ impl Context {
         let seconds = i64::from(ttl_ms.div_ceil(1000));
         if !ttl_ms.is_multiple_of(1000) || seconds < self.limits.min_lease_ttl {
             let id = self.lease_ids.draw();
-            let _seat = self.admit_acquisition(caller, lease_cost()).await?;
-            match self.core.propose(caller, GrantLease { id, ttl_ms }).await {
+            let ticket = self.admit_acquisition(caller, lease_cost()).await?;
+            match self
+                .core
+                .propose(ticket.by(caller), GrantLease { id, ttl_ms })
+                .await
+            {
                 // Fall back to whole seconds, which every release supports.
                 Err(ProposeError::MembersTooOld) => {}
                 granted => return Ok(granted.map(|_| (id, ttl))?),

@@ -11,7 +11,7 @@ use super::{Limits, field_limits, header, priority, validate};
 use crate::base::core_thread;
 use crate::core::Committed;
 use crate::core::admission::{lease_cost, put_cost, txn_cost};
-use crate::core::overload::{WriteSeat, has_ranges};
+use crate::core::overload::{WriteTicket, has_ranges};
 use crate::core::proposal::Proposal;
 
 /// A request that changes the state, with the checks that precede its proposal.
@@ -62,9 +62,9 @@ impl Context {
                 false => (0, None),
             };
             let weight = request.cost().max(request.encoded_len() as u64) + visits;
-            let seat = self.core.admit_write(caller, priority, weight).await?;
-            let committed = self.core.propose(caller, request).await?;
-            seat.committed(&self.core);
+            let ticket = self.core.admit_write(caller, priority, weight).await?;
+            let committed = self.core.propose(ticket.by(caller), request).await?;
+            ticket.committed(&self.core);
             let mut response = committed.response;
             *W::header(&mut response) = Some(header::at(&self.core, committed.revision));
             core_thread::leave_if_large(&response).await;
@@ -82,19 +82,29 @@ impl Context {
     ) -> Result<Committed<P::Response>, RpcError> {
         self.admission.space_for(cost, priority).await?;
         let weight = cost.max(request.encoded_len() as u64);
-        let seat = self.core.admit_write(caller, priority, weight).await?;
-        let committed = self.core.propose(caller, request).await?;
-        seat.committed(&self.core);
+        let ticket = self.core.admit_write(caller, priority, weight).await?;
+        let committed = self.core.propose(ticket.by(caller), request).await?;
+        ticket.committed(&self.core);
         Ok(committed)
     }
 
-    /// Admits an acquisition that a recipe proposes itself, and that may add `cost` bytes to the store. Keep the seat until the
+    /// Proposes a release or an administrative change, which is never queued or shed.
+    pub(crate) async fn write_at_once<P: Proposal>(
+        &self,
+        caller: &Caller,
+        request: P,
+    ) -> Result<Committed<P::Response>, RpcError> {
+        let ticket = self.core.admit_write(caller, Priority::Release, 0).await?;
+        Ok(self.core.propose(ticket.by(caller), request).await?)
+    }
+
+    /// Admits an acquisition that a recipe proposes itself, and that may add `cost` bytes to the store. Keep the ticket until the
     /// write is applied, but not while waiting for another client.
     pub(crate) async fn admit_acquisition(
         &self,
         caller: &Caller,
         cost: u64,
-    ) -> Result<WriteSeat, RpcError> {
+    ) -> Result<WriteTicket, RpcError> {
         let priority = Priority::Acquire;
         self.admission.space_for(cost, priority).await?;
         Ok(self.core.admit_write(caller, priority, cost).await?)

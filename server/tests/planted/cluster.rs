@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::log::{Caller, LogId, Vote};
+use baton_proto::log::{LogId, Vote};
 use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{Call, Frame, Hello, Purpose, VoteRequest, call, frame, reply};
 use baton_state_machine::KeyRange;
@@ -381,8 +381,7 @@ async fn enqueue_waiters(core: &Core, queues: &WaitQueues, count: i64) -> Vec<Wa
     for lease in 1..=count {
         grant(core, lease).await;
         let positions = vec![Position::exclusive(b"job", lease)];
-        let caller = Caller::default();
-        let waiter = queues.enter(&caller, positions, lease, None).await;
+        let waiter = queues.enter(INTERNAL_CALLER, positions, lease, None).await;
         waiters.push(waiter.expect("a waiter"));
     }
     waiters

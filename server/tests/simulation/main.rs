@@ -22,7 +22,7 @@ use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest,
 };
-use baton_proto::log::{self, Caller};
+use baton_proto::log;
 use baton_proto::v3electionpb::election_client::ElectionClient;
 use baton_proto::v3electionpb::{LeaderRequest, LeaderResponse};
 use baton_recipes_core::wait_queue::txn::delete_if_created;
@@ -48,15 +48,6 @@ use tonic::Streaming;
 use sim_cluster::{
     Cluster, ELECTION, MEMBERS, all_keys, config, put_request, services, successor, with_cluster,
     with_seeds,
-};
-
-/// The caller while authentication is disabled.
-static ANONYMOUS: Caller = Caller {
-    user: String::new(),
-    auth_revision: 0,
-    fencing_tokens: Vec::new(),
-    retry_id: Bytes::new(),
-    call: None,
 };
 
 #[test]
@@ -412,7 +403,7 @@ fn a_member_that_lost_acknowledged_entries_stops_without_disrupting_the_leader()
 /// Queues `lease` for the exclusive lock `name`.
 async fn enter(queues: &WaitQueues, name: &str, lease: i64) -> Result<Waiter, WaitError> {
     let positions = vec![Position::exclusive(name.as_bytes(), lease)];
-    queues.enter(&ANONYMOUS, positions, lease, None).await
+    queues.enter(INTERNAL_CALLER, positions, lease, None).await
 }
 
 /// Grants leases that outlast any test.

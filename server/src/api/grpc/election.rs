@@ -44,8 +44,8 @@ impl Election {
             return Err(RpcError::ElectionNotLeader);
         }
         let put = txn::put_if_created(&leader.key, leader.rev, request.value);
-        let _seat = rpc.admit_acquisition(caller, txn_cost(&put)).await?;
-        let committed = rpc.core.propose(caller, put).await?;
+        let ticket = rpc.admit_acquisition(caller, txn_cost(&put)).await?;
+        let committed = rpc.core.propose(ticket.by(caller), put).await?;
         match committed.response.succeeded {
             true => Ok(committed.revision),
             false => Err(RpcError::ElectionNotLeader),
@@ -58,13 +58,13 @@ impl Election {
         caller: &Caller,
         leader: Option<pb::LeaderKey>,
     ) -> Result<i64, RpcError> {
-        let core = self.coordinator.core();
+        let rpc = &self.coordinator.rpc;
         let leader = leader.ok_or(RpcError::LeaderNotProvided)?;
         if leader.key.is_empty() {
             return Err(RpcError::KeyNotProvided);
         }
         let delete = txn::delete_if_created(&leader.key, leader.rev);
-        Ok(core.propose(caller, delete).await?.revision)
+        Ok(rpc.write_at_once(caller, delete).await?.revision)
     }
 
     async fn first(&self, caller: &Caller, name: &[u8]) -> Result<pb::LeaderResponse, RpcError> {

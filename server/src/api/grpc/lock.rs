@@ -72,7 +72,7 @@ impl Lock {
         create_revision: i64,
     ) -> Result<Released, RpcError> {
         let txn = txn::delete_if_created(key, create_revision);
-        let committed = self.coordinator.core().propose(caller, txn).await?;
+        let committed = self.coordinator.rpc.write_at_once(caller, txn).await?;
         let response = committed.response;
         Ok(if response.succeeded || txn::found(&response).is_none() {
             Released::Gone(committed.revision)

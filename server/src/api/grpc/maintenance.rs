@@ -125,10 +125,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
                 alarms,
             }));
         }
-        let committed = core
-            .propose(&caller, request)
-            .await
-            .map_err(RpcError::from)?;
+        let committed = self.rpc.write_at_once(&caller, request).await?;
         Ok(Response::new(pb::AlarmResponse {
             header: Some(header::at(core, committed.revision)),
             ..committed.response

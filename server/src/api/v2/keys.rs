@@ -246,9 +246,9 @@ impl V2 {
             space.await.map_err(raft_error)?;
         }
         let bytes = pair_cost(change.key.len() + change.value.len());
-        let seat = self.core.admit_write(caller, Priority::Bulk, bytes).await;
-        let _seat = seat.map_err(raft_error)?;
-        let committed = self.core.propose(caller, change).await;
+        let ticket = self.core.admit_write(caller, Priority::Bulk, bytes).await;
+        let ticket = ticket.map_err(raft_error)?;
+        let committed = self.core.propose(ticket.by(caller), change).await;
         committed.map_err(raft_error)?.response
     }
 

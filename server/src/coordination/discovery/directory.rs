@@ -115,7 +115,7 @@ impl<E: Entry> Directory<E> {
         Ok(Self::under(&discovery::prefix(&check_name(name)?).into()))
     }
 
-    pub(super) fn under(prefix: &Bytes) -> Self {
+    pub(crate) fn under(prefix: &Bytes) -> Self {
         Self {
             keys: txn::prefix(prefix),
             entry: PhantomData,

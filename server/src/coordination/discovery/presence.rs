@@ -246,7 +246,7 @@ async fn take_over(
 }
 
 /// Whether the instance with this key is draining.
-pub(super) async fn is_draining(core: &Core, key: &Bytes) -> Result<bool, RpcError> {
+pub(crate) async fn is_draining(core: &Core, key: &Bytes) -> Result<bool, RpcError> {
     let stored = scan::pair(core, key).await?;
     let record = stored.and_then(|stored| Record::decode_lenient(&stored.value));
     Ok(record.is_some_and(|record| record.status() == discovery::Status::Draining))

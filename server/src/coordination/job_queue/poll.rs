@@ -475,11 +475,12 @@ impl Poll<'_> {
             without_id(&self.identified),
         );
         let cost = pair_cost(position.key.len() + self.claim.label.len());
-        let _seat = self
+        let ticket = self
             .coordinator
             .rpc
             .admit_acquisition(&caller, cost)
             .await?;
+        let proposer = ticket.by(&caller).detach();
         // The lease may still have a key from a call whose member stopped. This call takes the key over, and removes it even if
         // the call is cancelled.
         Detached::new(async move {
@@ -487,7 +488,7 @@ impl Poll<'_> {
                 .take_over([position.key.clone()].into_iter(), lease)
                 .await?;
             Ok(wait_queues
-                .enter_for_call(&caller, vec![position], lease, value)
+                .enter_for_call(proposer.get(), vec![position], lease, value)
                 .await?)
         })
         .await

@@ -14,7 +14,6 @@ use super::wait_queue;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
 use crate::core::admission::txn_cost;
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
@@ -89,10 +88,10 @@ impl Coordinator {
                 success: batch.iter().map(ask).collect(),
                 ..TxnRequest::default()
             };
-            let _seat = self.rpc.admit_acquisition(caller, txn_cost(&txn)).await?;
+            let ticket = self.rpc.admit_acquisition(caller, txn_cost(&txn)).await?;
             let responses = self
                 .core()
-                .propose(INTERNAL_CALLER, txn)
+                .propose(ticket.by_member(), txn)
                 .await?
                 .response
                 .responses;

@@ -90,14 +90,14 @@ impl Coordinator {
             lease => lease,
         };
         let cost = pair_cost(name.len() + value.as_ref().map_or(0, Bytes::len));
-        let seat = self.rpc.admit_acquisition(caller, cost).await?;
+        let ticket = self.rpc.admit_acquisition(caller, cost).await?;
         let positions = vec![Position::exclusive(name, lease)];
         let waiter = self
             .wait_queues
-            .enter(caller, positions, lease, value)
+            .enter(ticket.by(caller), positions, lease, value)
             .await?;
+        ticket.committed(self.core());
         // Elections are exempt: a session may legitimately lead one forever while it waits in another.
-        seat.committed(self.core());
         if kind == Kind::Lock && !waiter.is_first {
             Box::pin(self.check_deadlock(caller, &waiter, lease)).await?;
         }

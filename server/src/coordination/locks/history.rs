@@ -23,7 +23,7 @@ pub(crate) async fn keep(
         return Err(RpcError::too_large("count", count, COUNT_MAX));
     }
     let history = KeepHistory { count };
-    coordinator.core().propose(caller, history).await?;
+    coordinator.rpc.write_at_once(caller, history).await?;
     Ok(())
 }
 

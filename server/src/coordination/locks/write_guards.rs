@@ -27,7 +27,7 @@ pub(crate) async fn add(
         prefix: prefix.into(),
         lock: lock.into(),
     };
-    coordinator.core().propose(caller, guard).await?;
+    coordinator.rpc.write_at_once(caller, guard).await?;
     Ok(())
 }
 
@@ -38,7 +38,7 @@ pub(crate) async fn remove(
 ) -> Result<(), RpcError> {
     let prefix = request.prefix.into();
     let guard = RemoveGuard { prefix };
-    coordinator.core().propose(caller, guard).await?;
+    coordinator.rpc.write_at_once(caller, guard).await?;
     Ok(())
 }
 

@@ -55,11 +55,11 @@ pub(super) async fn bind(
     if caller.user.is_empty() || !coordinator.has_level(WITH_SESSION_BINDINGS) {
         return Ok(());
     }
-    let _seat = coordinator
+    let ticket = coordinator
         .rpc
         .admit_acquisition(caller, lease_cost())
         .await?;
-    match coordinator.core().propose(caller, request).await {
+    match coordinator.core().propose(ticket.by(caller), request).await {
         Ok(_) | Err(ProposeError::Refused(ApplyError::AuthNotEnabled)) => Ok(()),
         Err(error) => Err(error.into()),
     }

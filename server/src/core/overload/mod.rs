@@ -4,6 +4,7 @@
 //! and then shed before it has any effect. This file holds the limits; [`write`] and [`read`] apply them.
 
 mod read;
+mod ticket;
 mod write;
 
 use std::sync::Arc;
@@ -21,8 +22,9 @@ use crate::base::log_throttle::LogThrottle;
 use crate::base::{core_thread, cpu_pressure, memory};
 
 pub use read::{ReadTicket, Reservation};
+pub use ticket::{DetachedProposer, INTERNAL_CALLER, Proposer, WriteTicket};
 pub(super) use write::BULK_FLUSH_BYTES;
-pub use write::{WriteSeat, has_ranges};
+pub use write::has_ranges;
 
 /// Bytes of acquisitions, and separately of bulk writes, that a member has in flight.
 const WRITE_WINDOW_BYTES: u64 = 8 << 20;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     BACKLOG_ENTRIES, ENTRY_BYTES, MEMORY_DIVISOR, Overload, Pool, RESPONSE_BYTES,
-    TIGHT_BYTES_PER_MS, TIGHT_WINDOW_BYTES, VISIT_BYTES, WRITE_WINDOW_BYTES, flow_of,
+    TIGHT_BYTES_PER_MS, TIGHT_WINDOW_BYTES, VISIT_BYTES, WRITE_WINDOW_BYTES, WriteTicket, flow_of,
 };
 use crate::base::fair_semaphore::{Permit, Shed};
 use crate::base::memory;
@@ -22,16 +22,8 @@ use crate::storage::flusher::QUEUE_BYTES_MAX;
 /// Bytes of unwritten rows at which bulk writes wait, so that they rarely reach the limit at which all proposals do.
 pub(crate) const BULK_FLUSH_BYTES: u64 = QUEUE_BYTES_MAX / 4 * 3;
 
-/// A write's share of its pool. Hold it until the write is applied.
-#[derive(Default)]
-pub struct WriteSeat {
-    _permit: Option<Permit>,
-    /// When the write was admitted, if its commit latency sizes the tight window.
-    admitted: Option<Instant>,
-}
-
-impl WriteSeat {
-    /// Releases the seat of a write that has committed.
+impl WriteTicket {
+    /// Releases the ticket of a write that has committed.
     pub fn committed(self, core: &Core) {
         if let Some(admitted) = self.admitted {
             let term = core.shared.leadership.borrow().term;
@@ -118,12 +110,17 @@ impl Core {
         caller: &Caller,
         priority: Priority,
         bytes: u64,
-    ) -> Result<WriteSeat, ProposeError> {
+    ) -> Result<WriteTicket, ProposeError> {
         self.check_backlog(priority)?;
         let overload = &self.shared.overload;
         let is_tight = priority == Priority::Bulk && overload.lock_traffic.is_recent();
         let pool = match priority {
-            Priority::Renewal | Priority::Release => return Ok(WriteSeat::default()),
+            Priority::Renewal | Priority::Release => {
+                return Ok(WriteTicket {
+                    _permit: None,
+                    admitted: None,
+                });
+            }
             Priority::Acquire => &overload.acquisitions,
             Priority::Bulk => &overload.bulk_writes,
         };
@@ -138,7 +135,7 @@ impl Core {
             // Boxed, so that a write that is admitted at once reserves no space for it.
             _ => Box::pin(self.queue_write(pool, caller, weight)).await?,
         };
-        Ok(WriteSeat {
+        Ok(WriteTicket {
             _permit: Some(permit),
             // Acquisitions are small. The latency of large writes alone would overestimate the round trip.
             admitted: (is_tight || priority == Priority::Acquire).then(Instant::now),

@@ -58,7 +58,7 @@ pub(crate) fn semaphore_directory(name: &str) -> Result<String, RpcError> {
 }
 
 /// Describes the holder or waiter that a key stands for.
-pub(super) fn place_of(pair: &KeyValue, holds: bool) -> pb::Place {
+pub(crate) fn place_of(pair: &KeyValue, holds: bool) -> pb::Place {
     pb::Place {
         fencing_token: pair.create_revision,
         session: pair.lease,
@@ -69,7 +69,7 @@ pub(super) fn place_of(pair: &KeyValue, holds: bool) -> pb::Place {
 }
 
 /// A wait queue as of one revision.
-pub(super) struct QueueSnapshot {
+pub(crate) struct QueueSnapshot {
     /// Name of the lock or election, or directory of the semaphore.
     pub name: String,
     /// One key per waiter, oldest first.
@@ -84,7 +84,7 @@ pub(super) struct QueueSnapshot {
 
 impl QueueName {
     /// Validates the name. Returns the [snapshot's name](QueueSnapshot::name), the queue, and whether it is a semaphore's.
-    pub(super) fn resolve(self) -> Result<(String, KeyRange, bool), RpcError> {
+    pub(crate) fn resolve(self) -> Result<(String, KeyRange, bool), RpcError> {
         let exclusive = |name: String| {
             let directory = KeyRange::directory(name.as_bytes());
             (name, directory, false)
@@ -140,7 +140,7 @@ impl QueueSnapshot {
     }
 
     /// Finds the holders among the keys of a queue, which are oldest first.
-    pub(super) fn new(
+    pub(crate) fn new(
         name: String,
         mut pairs: Vec<KeyValue>,
         limit: Option<u32>,
@@ -164,7 +164,7 @@ impl QueueSnapshot {
     }
 
     /// Returns a lower bound on how long the key at `at` has held or waited.
-    pub(super) fn age(&self, coordinator: &Coordinator, at: usize) -> Duration {
+    pub(crate) fn age(&self, coordinator: &Coordinator, at: usize) -> Duration {
         let mut since = self.pairs[at].create_revision;
         if at == 0 && self.limit.is_none() {
             let directory = KeyRange::directory(self.name.as_bytes());
@@ -178,7 +178,7 @@ impl QueueSnapshot {
     }
 
     /// Like [`read`](Self::read), but also requires write permission on the queue.
-    async fn read_for_write(
+    pub(crate) async fn read_for_write(
         coordinator: &Coordinator,
         caller: &Caller,
         of: QueueName,
@@ -191,7 +191,7 @@ impl QueueSnapshot {
         Ok(snapshot)
     }
 
-    pub(super) fn place(&self, pair: &KeyValue, holds: bool) -> pb::Place {
+    pub(crate) fn place(&self, pair: &KeyValue, holds: bool) -> pb::Place {
         pb::Place {
             read: self.limit.is_none() && lock::has_reader_prefix(&self.name, &pair.key),
             permits: self.limit.map_or(0, |_| permits_of(&pair.key)),
@@ -212,7 +212,7 @@ impl QueueSnapshot {
 }
 
 /// Returns the candidates with a priority, the best first.
-async fn candidates(
+pub(crate) async fn candidates(
     coordinator: &Coordinator,
     caller: &Caller,
     election: &str,
@@ -250,7 +250,7 @@ impl Coordinator {
     }
 
     /// Returns the candidates with a priority, or none if the caller may not read them.
-    async fn candidates_of(
+    pub(super) async fn candidates_of(
         &self,
         caller: &Caller,
         election: &QueueSnapshot,

@@ -1,6 +1,7 @@
 //! Waiting as a candidate with a priority. The rules are in [`baton_recipes_core::wait_queue::election`].
 
 use baton_proto::log::Caller;
+use baton_recipes_core::priority::Priority;
 use baton_recipes_core::txn::delete;
 use baton_recipes_core::wait_queue::Position;
 use baton_recipes_core::wait_queue::election::{if_best, same_priority};
@@ -79,11 +80,18 @@ impl WaitQueues {
                 }
                 continue;
             }
+            // A handoff is never queued.
+            let ticket = core.admit_write(caller, Priority::Release, 0).await?;
             let enqueue = Enqueue {
                 conditions: if_best(election, &candidate.key, candidacy.create_revision),
                 also: Some(Box::new(delete(&candidate.key))),
                 is_own: true,
-                ..self.enqueue(caller, vec![leader.clone()], lease, value.clone())
+                ..self.enqueue(
+                    ticket.by(caller),
+                    vec![leader.clone()],
+                    lease,
+                    value.clone(),
+                )
             };
             match self.submit(enqueue).await {
                 Err(WaitError::NotFree) => {}

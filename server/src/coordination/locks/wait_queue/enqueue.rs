@@ -5,7 +5,6 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::response_op::Response;
 use baton_proto::etcdserverpb::{Compare, PutRequest, RequestOp, TxnResponse};
-use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::txn::{self, if_modified, op};
 use baton_recipes_core::wait_queue::{Entry, Position};
@@ -16,6 +15,7 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use super::key_refs::{Claim, KeyRef, KeyRefs};
 use super::waiter::{WaitError, Waiter};
+use crate::core::overload::DetachedProposer;
 use crate::core::{Committed, Core, ProposeError};
 
 /// Maximum number of proposals in flight for the same keys while no outcome is known.
@@ -24,7 +24,7 @@ const ATTEMPTS_MAX: usize = 4;
 /// A request to join one or more queues.
 pub(super) struct Enqueue {
     pub(super) core: Core,
-    pub(super) caller: Caller,
+    pub(super) proposer: DetachedProposer,
     pub(super) refs: Arc<KeyRefs>,
     /// Never empty.
     pub(super) positions: Vec<Position>,
@@ -168,13 +168,14 @@ impl Enqueue {
         let mut has_unknown_attempt = false;
         let known = loop {
             if attempts.len() < ATTEMPTS_MAX {
-                let (core, caller) = (self.core.clone(), self.caller.clone());
+                let (core, proposer) = (self.core.clone(), self.proposer.clone());
                 let (create, mut receiver) = (create.clone(), superseded.subscribe());
                 attempts.push(async move {
                     let superseded = async {
                         let _ = receiver.wait_for(|superseded| *superseded).await;
                     };
-                    core.propose_until_known(&caller, create, superseded).await
+                    core.propose_until_known(proposer.get(), create, superseded)
+                        .await
                 });
             }
             tokio::select! {
@@ -230,7 +231,7 @@ impl Enqueue {
             }))
         };
         let rewrite = txn::when(unchanged, self.positions.iter().map(put).collect());
-        let committed = self.core.propose(&self.caller, rewrite).await?;
+        let committed = self.core.propose(self.proposer.get(), rewrite).await?;
         let is_written = committed.response.succeeded;
         Ok(is_written.then_some(committed.revision))
     }

@@ -33,7 +33,6 @@ mod waiter;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_proto::log::Caller;
 use baton_recipes_core::txn::{put, when};
 use baton_recipes_core::wait_queue::{Rule, if_free, keys};
 use bytes::Bytes;
@@ -41,6 +40,7 @@ use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
+use crate::core::overload::Proposer;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 use deadlock::Searches;
@@ -107,12 +107,12 @@ impl WaitQueues {
     /// The proposal was rejected, or the member is stopping.
     pub async fn enter(
         &self,
-        caller: &Caller,
+        proposer: Proposer<'_>,
         positions: Vec<Position>,
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<Waiter, WaitError> {
-        self.submit(self.enqueue(caller, positions, lease, value))
+        self.submit(self.enqueue(proposer, positions, lease, value))
             .await
     }
 
@@ -123,14 +123,14 @@ impl WaitQueues {
     /// As [`enter`](Self::enter).
     pub async fn enter_for_call(
         &self,
-        caller: &Caller,
+        proposer: Proposer<'_>,
         positions: Vec<Position>,
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<Waiter, WaitError> {
         let enqueue = Enqueue {
             is_own: true,
-            ..self.enqueue(caller, positions, lease, value)
+            ..self.enqueue(proposer, positions, lease, value)
         };
         self.submit(enqueue).await
     }
@@ -145,13 +145,13 @@ impl WaitQueues {
     /// As [`enter`](Self::enter), or [`WaitError::NotFree`].
     pub async fn try_for_call(
         &self,
-        caller: &Caller,
+        proposer: Proposer<'_>,
         positions: Vec<Position>,
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<Waiter, WaitError> {
         if self.any_exists(&positions) {
-            return self.enter_for_call(caller, positions, lease, value).await;
+            return self.enter_for_call(proposer, positions, lease, value).await;
         }
         let is_free: Vec<_> = positions.iter().flat_map(if_free).collect();
         let semaphore = positions
@@ -168,7 +168,7 @@ impl WaitQueues {
             let enqueue = Enqueue {
                 conditions,
                 is_own: true,
-                ..self.enqueue(caller, positions.clone(), lease, value.clone())
+                ..self.enqueue(proposer, positions.clone(), lease, value.clone())
             };
             match self.submit(enqueue).await {
                 // Other requests may have taken the permits since they were counted.
@@ -185,7 +185,7 @@ impl WaitQueues {
     /// As [`enter`](Self::enter), or [`WaitError::Expired`] if a key is gone.
     pub async fn resume_for_call(
         &self,
-        caller: &Caller,
+        proposer: Proposer<'_>,
         positions: Vec<Position>,
         lease: i64,
         value: Option<Bytes>,
@@ -194,7 +194,7 @@ impl WaitQueues {
         let enqueue = Enqueue {
             resumes: Some(create_revision),
             is_own: true,
-            ..self.enqueue(caller, positions, lease, value)
+            ..self.enqueue(proposer, positions, lease, value)
         };
         self.submit(enqueue).await
     }
@@ -208,7 +208,7 @@ impl WaitQueues {
 
     fn enqueue(
         &self,
-        caller: &Caller,
+        proposer: Proposer<'_>,
         positions: Vec<Position>,
         lease: i64,
         value: Option<Bytes>,
@@ -219,7 +219,7 @@ impl WaitQueues {
         );
         Enqueue {
             core: self.core.clone(),
-            caller: caller.clone(),
+            proposer: proposer.detach(),
             refs: Arc::clone(&self.refs),
             also: None,
             positions,

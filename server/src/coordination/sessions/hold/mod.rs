@@ -532,14 +532,15 @@ impl Hold {
         let value = (!self.value.is_empty()).then(|| self.value.clone());
         let cost = |it: &Position| pair_cost(it.key.len() + self.value.len());
         let cost = positions.iter().map(cost).sum();
-        let _seat = coordinator
+        let ticket = coordinator
             .rpc
             .admit_acquisition(&self.caller, cost)
             .await?;
         let (wait_queues, lease) = (&coordinator.wait_queues, self.session.lease);
+        let proposer = ticket.by(&self.caller);
         let entering = async {
             if self.resumed != 0 {
-                return Box::pin(self.resume_waiter()).await;
+                return Box::pin(self.resume_waiter(proposer)).await;
             }
             if self.is_joined {
                 let keys = positions.iter().map(|position| position.key.clone());
@@ -551,8 +552,7 @@ impl Hold {
                     // Free permits are counted locally, so the state must be current.
                     coordinator.core().read_barrier().await?;
                 }
-                let entered =
-                    wait_queues.try_for_call(&self.caller, positions.clone(), lease, value);
+                let entered = wait_queues.try_for_call(proposer, positions.clone(), lease, value);
                 let entered = entered.await;
                 if self.is_joined && matches!(entered, Err(WaitError::NotFree)) {
                     // The session may be blocked by itself.
@@ -563,7 +563,7 @@ impl Hold {
                 }
                 return Ok(entered?);
             }
-            let entered = wait_queues.enter_for_call(&self.caller, positions, lease, value);
+            let entered = wait_queues.enter_for_call(proposer, positions, lease, value);
             Ok::<_, RpcError>(entered.await?)
         };
         let waiter = match self.wait_timeout {

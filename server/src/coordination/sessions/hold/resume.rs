@@ -5,12 +5,13 @@ use bytes::Bytes;
 
 use super::Hold;
 use crate::coordination::locks::wait_queue::{Claim, Position, WaitError, Waiter};
+use crate::core::overload::Proposer;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 impl Hold {
     /// Takes over the keys of the resumed hold or wait. Fails with [`RpcError::MutexExpired`] if they are gone.
-    pub(super) async fn resume_waiter(&self) -> Result<Waiter, RpcError> {
+    pub(super) async fn resume_waiter(&self, proposer: Proposer<'_>) -> Result<Waiter, RpcError> {
         let (wait_queues, lease) = (&self.coordinator.wait_queues, self.session.lease);
         let value = (!self.value.is_empty()).then(|| self.value.clone());
         // Repeats at most once, if a candidate becomes the leader in the meantime.
@@ -20,7 +21,7 @@ impl Hold {
             keys.dedup();
             wait_queues.take_over(keys.into_iter(), lease).await?;
             let resumed =
-                wait_queues.resume_for_call(&self.caller, positions, lease, value.clone(), token);
+                wait_queues.resume_for_call(proposer, positions, lease, value.clone(), token);
             match resumed.await {
                 Ok(waiter) => {
                     self.remove_candidacy_of(&waiter);
