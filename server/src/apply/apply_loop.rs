@@ -23,7 +23,7 @@ use baton_state_machine::{
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
 use metrics::{Histogram, counter, histogram};
-use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLockWriteGuard};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -36,6 +36,7 @@ use super::lock_traffic::LockTraffic;
 use super::pending_proposals::{Outcome, PendingProposals};
 use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::base::core_thread;
+use crate::base::state_lock::StateLock;
 use crate::storage::flusher::Flusher;
 use crate::storage::salvage;
 use crate::storage::state_digest::StateDigests;
@@ -85,7 +86,7 @@ pub struct ApplyLoop {
     /// ID of the local member.
     pub member_id: u64,
     /// The state machine. Only the apply loop writes to it.
-    pub state: Arc<RwLock<State>>,
+    pub state: Arc<StateLock>,
     /// The part of the state that renewals read.
     pub lease_view: Arc<LeaseView>,
     /// Recent events, and access to values that are not cached in memory.
@@ -277,7 +278,7 @@ impl ApplyLoop {
     }
 
     fn keys_visited(&self, entries: &[Entry]) -> usize {
-        let state = self.state.read();
+        let state = self.state.read_in_apply_loop();
         let visited = entries.iter().map(|entry| match &entry.payload {
             Payload::Command(command) => {
                 state.keys_visited(command, HEAVY_BATCH_KEYS)
@@ -549,7 +550,7 @@ impl ApplyLoop {
 
 /// Returns an immutable view of the state store with everything applied so far, and the size of its key history.
 pub(crate) async fn state_view(
-    state: &RwLock<State>,
+    state: &StateLock,
     history: &History,
     flusher: &Flusher,
 ) -> io::Result<(Arc<dyn Snapshot>, Size)> {
@@ -699,7 +700,7 @@ mod tests {
         let apply_loop = ApplyLoop {
             member_id: 1,
             lease_view: Arc::new(LeaseView::new(&state)),
-            state: Arc::new(RwLock::new(state)),
+            state: Arc::new(StateLock::new(state)),
             history: Arc::new(History::new(Arc::clone(&ring), Box::new(|_| Ok(None)))),
             hub: WatchHub::new(ring, revision),
             wakes: Arc::default(),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use baton_proto::log::Caller;
 use baton_state_machine::{Effect, State};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 #[cfg(fuzzing)]
@@ -27,6 +27,7 @@ pub use session_token::{PresentedToken, accepts_expired_token};
 pub use simple_tokens::{SimpleTokens, UnindexedToken, UnknownToken};
 
 use crate::base::chaos::{Mutant, planted};
+use crate::base::state_lock::StateLock;
 
 /// Token and password settings.
 #[derive(Clone, Debug)]
@@ -116,10 +117,10 @@ impl Auth {
     }
 
     /// Applies the effects of committed entries.
-    pub fn effects(&self, effects: &[Effect], state: &RwLock<State>) {
+    pub fn effects(&self, effects: &[Effect], state: &StateLock) {
         let is_changed = effects.contains(&Effect::AuthChanged);
         let now = if is_changed {
-            let state = state.read();
+            let state = state.read_in_apply_loop();
             self.rate_limits.set(state.quotas().by_user());
             revision(&state)
         } else {

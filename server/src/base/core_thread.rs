@@ -4,20 +4,23 @@
 //! - A call [offloads](offload) synchronous work that grows with the data.
 //! - A heavy entry holds the state's lock for seconds. Every task that reads the state must therefore be [`pausable`]: it is then
 //!   not polled while the state is [locked for long](pause_readers), instead of blocking its thread. Renewals are not pausable,
-//!   and never read the state.
+//!   and never read the state. Debug builds [enforce](state_lock) this.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use baton_state_machine::State;
-use parking_lot::{RwLock, RwLockWriteGuard};
+use parking_lot::RwLockWriteGuard;
 use pin_project_lite::pin_project;
 use prost::Message;
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{mpsc, watch};
+
+use super::state_lock::{self, StateLock};
 
 /// Longer messages count as long work.
 pub const BRIEF_BYTES: u64 = 64 << 10;
@@ -92,7 +95,7 @@ pub async fn leave_if_large(answer: &impl Message) {
 }
 
 /// Calls [`leave`] if a lease has many keys. Use it before visiting each of them.
-pub async fn leave_if_many_keys(state: &RwLock<State>, lease: i64) {
+pub async fn leave_if_many_keys(state: &StateLock, lease: i64) {
     let keys = state
         .read()
         .lease(lease)
@@ -149,6 +152,14 @@ pub fn visit<T>(thread: Thread, connection: usize, poll: impl FnOnce() -> T) -> 
     (polled, VISIT.take().requests)
 }
 
+/// Builds the runtime of the core thread or of an RPC thread.
+pub fn runtime() -> io::Result<Runtime> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    // The first task, on whichever thread drives the runtime.
+    runtime.spawn(async { state_lock::forbid_blocking() });
+    Ok(runtime)
+}
+
 /// Declares the RPC threads that belong to the calling thread, which is the core thread.
 pub fn set_rpc_threads(runtimes: Vec<Handle>) {
     RPC_THREADS.set(runtimes);
@@ -177,7 +188,7 @@ pub async fn drain() {
 }
 
 /// Write-locks the state without making readers block behind a long reader.
-pub async fn write_state(state: &RwLock<State>) -> RwLockWriteGuard<'_, State> {
+pub async fn write_state(state: &StateLock) -> RwLockWriteGuard<'_, State> {
     loop {
         if let Some(state) = state.try_write_for(WRITE_WAIT_MAX) {
             return state;
@@ -267,13 +278,21 @@ impl<F: Future> Future for Pausable<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        ready!(poll_state(context));
-        self.project().work.poll(context)
+        poll_pausable(context, |context| self.project().work.poll(context))
     }
 }
 
+/// Poll version of [`pausable`].
+pub fn poll_pausable<T>(
+    context: &mut Context<'_>,
+    poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+) -> Poll<T> {
+    ready!(poll_resumed(context));
+    state_lock::allow_blocking(|| poll(context))
+}
+
 /// Returns `Ready` unless readers of the state are paused. Otherwise wakes the task when the pause ends.
-pub fn poll_state(context: &Context<'_>) -> Poll<()> {
+fn poll_resumed(context: &Context<'_>) -> Poll<()> {
     LOCKED.with_borrow_mut(|locked| {
         if locked.times == 0 {
             return Poll::Ready(());
@@ -288,6 +307,37 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    /// Runs `work` as a task of a serving thread.
+    fn serve<T: Send + 'static>(
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, tokio::task::JoinError> {
+        let runtime = runtime().unwrap();
+        runtime.block_on(runtime.spawn(work))
+    }
+
+    async fn read_state() {
+        drop(StateLock::new(State::new()).read());
+    }
+
+    #[test]
+    fn a_serving_thread_may_read_the_state_inside_pausable() {
+        let nested = pausable(async {
+            pausable(read_state()).await;
+            read_state().await;
+        });
+        serve(nested).unwrap();
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    fn a_serving_thread_panics_if_it_reads_the_state_outside_pausable() {
+        let read = serve(async {
+            pausable(async {}).await;
+            read_state().await;
+        });
+        assert!(read.unwrap_err().is_panic());
+    }
 
     #[tokio::test]
     async fn pausable_work_resumes_when_the_last_guard_is_dropped() {

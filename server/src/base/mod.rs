@@ -14,3 +14,4 @@ pub(crate) mod log_throttle;
 pub mod memory;
 pub(crate) mod new_cluster;
 pub(crate) mod platform;
+pub mod state_lock;

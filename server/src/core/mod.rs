@@ -20,8 +20,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use baton_proto::log::{self, Caller};
-use baton_state_machine::{ApplyError, RowChange, Size, State};
-use parking_lot::{Mutex, RwLock};
+use baton_state_machine::{ApplyError, RowChange, Size};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::apply::apply_loop::state_view;
@@ -30,6 +30,7 @@ use crate::apply::lessor::LeaseView;
 use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::Auth;
 use crate::base::incarnation::Incarnation;
+use crate::base::state_lock::StateLock;
 use crate::config::MemberRules;
 use crate::core::read_index::ReadRounds;
 use crate::peer::Peers;
@@ -72,7 +73,7 @@ pub struct Identity {
 
 pub(crate) struct Shared {
     pub identity: Identity,
-    pub state: Arc<RwLock<State>>,
+    pub state: Arc<StateLock>,
     pub lease_view: Arc<LeaseView>,
     pub history: Arc<History>,
     pub hub: Arc<WatchHub>,
@@ -149,7 +150,7 @@ impl Core {
 
     /// Returns the applied state. Hold its lock briefly, because it blocks the apply loop, and only in a
     /// [pausable](crate::base::core_thread::pausable) future.
-    pub fn state(&self) -> &RwLock<State> {
+    pub fn state(&self) -> &StateLock {
         &self.shared.state
     }
 

@@ -25,7 +25,7 @@ use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use baton_proto::log::StoredMembership;
 use baton_state_machine::{Effect, State, Table, ValueCacheLimits};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -39,6 +39,7 @@ use crate::apply::lessor::{LeaseView, Lessor};
 use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::{Auth, AuthOptions};
 use crate::base::chaos::{Mutant, planted};
+use crate::base::state_lock::StateLock;
 use crate::config::MetricNames;
 use crate::core::overload::Overload;
 use crate::core::proposal::INTERNAL_CALLER;
@@ -405,7 +406,7 @@ fn apply_loop(
     drive: Box<dyn FnOnce(flusher::Work) + Send>,
     thread: Option<ApplyThread>,
     fatal: &Arc<dyn Fn(String) + Send + Sync>,
-    effects: impl FnOnce(Arc<RwLock<State>>, Arc<Mutex<StoredMembership>>) -> OnEffects,
+    effects: impl FnOnce(Arc<StateLock>, Arc<Mutex<StoredMembership>>) -> OnEffects,
 ) -> io::Result<ApplyLoop> {
     let Recovered {
         state,
@@ -426,7 +427,7 @@ fn apply_loop(
         hashes.resume(stored.ok().flatten(), revision);
     }
     let lease_view = Arc::new(LeaseView::new(&state));
-    let state = Arc::new(RwLock::new(state));
+    let state = Arc::new(StateLock::new(state));
     let membership = Arc::new(Mutex::new(membership));
     let ring = Arc::new(Ring::new(revision, RingLimits::default()));
     let rows = Arc::clone(store);
@@ -532,7 +533,7 @@ fn core(
 /// Returns the callback that dispatches the effects of applied entries to the components.
 fn effects(
     identity: Identity,
-    state: Arc<RwLock<State>>,
+    state: Arc<StateLock>,
     members: Arc<Mutex<StoredMembership>>,
     lessor: Arc<Lessor>,
     peers: Peers,
@@ -549,7 +550,7 @@ fn effects(
                     compactor.send_replace(*revision);
                 }
                 Effect::MembersChanged => {
-                    let state = state.read();
+                    let state = state.read_in_apply_loop();
                     lineage::update(&mut peers.lineage().lock(), &identity, &state);
                     for (id, member) in state.members() {
                         peers.set_urls(*id, member.peer_ur_ls.clone());

@@ -27,7 +27,7 @@ use crate::api::transport::{
 };
 use crate::api::ui;
 use crate::api::v2::{self, V2};
-use crate::base::core_thread::pausable;
+use crate::base::core_thread::{self, pausable};
 use crate::base::{memory, platform};
 use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
 use crate::coordination::inspect::monitoring::ProcessInfo;
@@ -164,10 +164,7 @@ fn serve(config: Config, built: &str) -> ExitCode {
         tracing::warn!("{warning}");
     }
     log_config(&config);
-    let runtime = match tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-    {
+    let runtime = match core_thread::runtime() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&logging, &error),
     };

@@ -106,7 +106,7 @@ impl StateMachine {
             if let Some(grown) = &mut self.postponed_since {
                 *grown += command_bytes;
             }
-            let state_bytes = || self.apply_loop.state.read().size_bytes();
+            let state_bytes = || self.apply_loop.state.read_in_apply_loop().size_bytes();
             self.spans.record(command_bytes, last_index, state_bytes);
             if is_full {
                 // Yield, so that a long backlog does not delay heartbeats.
@@ -145,7 +145,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if !force && self.sending.try_write().is_err() {
             let grown = *self.postponed_since.get_or_insert(0);
             let growth_min = POSTPONED_SPANS * self.spans.bytes_min;
-            if grown < self.apply_loop.state.read().size_bytes().max(growth_min) {
+            let state_bytes = self.apply_loop.state.read_in_apply_loop().size_bytes();
+            if grown < state_bytes.max(growth_min) {
                 return None;
             }
         }

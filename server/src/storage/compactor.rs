@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use baton_state_machine::{CompactCursor, RowChange, State};
+use baton_state_machine::{CompactCursor, RowChange};
 use metrics::{Gauge, counter, gauge, histogram};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::base::chaos::{Point, reach};
+use crate::base::state_lock::StateLock;
 use crate::telemetry::logging::since_epoch;
 
 /// Timeout of a best-effort wait for a compaction.
@@ -181,7 +182,7 @@ impl Compactor {
     /// `remove_rows`.
     pub async fn run<R: Future<Output = ()>, W: Future<Output = Option<u64>>>(
         &self,
-        state: &RwLock<State>,
+        state: &StateLock,
         mut wanted: watch::Receiver<i64>,
         room: impl Fn() -> R,
         remove_rows: impl Fn(Vec<RowChange>, Option<u64>),
@@ -253,6 +254,7 @@ mod tests {
     use baton_proto::etcdserverpb::{CompactionRequest, PutRequest};
     use baton_proto::log::Command;
     use baton_proto::log::command::Op;
+    use baton_state_machine::State;
     use tokio::sync::mpsc;
 
     use super::*;
@@ -278,7 +280,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn compacted_rows_restored_by_a_snapshot_are_removed_again() {
-        let state = RwLock::new(compacted());
+        let state = StateLock::new(compacted());
         let (compact, wanted) = watch::channel(0);
         let (tx, mut removed) = mpsc::unbounded_channel();
         let compactor = Compactor::new(Pace::default(), Arc::default());

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use baton_proto::mvccpb::KeyValue;
-use baton_state_machine::{Archive, EventKind, HistoryScan, KeyRange, PastEvent, State};
+use baton_state_machine::{Archive, EventKind, HistoryScan, KeyRange, PastEvent};
 use bytes::Bytes;
-use parking_lot::RwLock;
 
 use super::history::History;
 use super::hub::{Due, Registered, Watcher};
 use super::ring::{FindPair, Recorded, encode_event};
 use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::state_lock::StateLock;
 use crate::storage::compactor::{Pin, ReadPins};
 
 /// Maximum number of revisions per read of the ring, and per batch that [`Cursor::read`] returns.
@@ -32,7 +32,7 @@ const TORN_MAX: u32 = 5;
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
     /// The state, whose index locates revisions that the ring has evicted.
-    pub state: &'a RwLock<State>,
+    pub state: &'a StateLock,
     /// The ring, and values that are not in memory.
     pub history: &'a History,
     /// Keeps compaction from removing the revisions being read.

@@ -14,20 +14,21 @@ use baton_state_machine::{
     ValueCacheLimits,
 };
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use prost::Message;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::ring::RingLimits;
 use super::*;
+use crate::base::state_lock::StateLock;
 use crate::storage::compactor::ReadPins;
 
 type Rows = Arc<Mutex<BTreeMap<(Table, Bytes), Bytes>>>;
 
 /// A replicated state and its store.
 struct Member {
-    state: RwLock<State>,
+    state: StateLock,
     history: History,
     hub: Arc<WatchHub>,
     pins: Arc<ReadPins>,
@@ -65,7 +66,7 @@ impl Member {
             }
         };
         Self {
-            state: RwLock::new(state),
+            state: StateLock::new(state),
             hub: WatchHub::new(Arc::clone(&ring), 1),
             history: History::new(ring, Box::new(read)),
             pins: Arc::default(),

@@ -16,10 +16,10 @@ use baton_state_machine::{
 use batond::apply::lessor::Lessor;
 use batond::auth::{Auth, AuthOptions, Tokens, UnindexedToken};
 use batond::base::chaos::Mutant;
+use batond::base::state_lock::StateLock;
 use batond::storage::SimDisk;
 use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
-use parking_lot::RwLock;
 
 use crate::{is_broken_by, with_paused_clock};
 
@@ -405,7 +405,7 @@ fn a_password_change_invalidates_tokens() {
             token_ttl: Duration::from_secs(60),
             password_cost: 4,
         };
-        let state = RwLock::new(with_auth_enabled());
+        let state = StateLock::new(with_auth_enabled());
         let auth = Auth::new(&options, &state.read());
         let token = UnindexedToken::draw();
         let user = "ada".to_owned();

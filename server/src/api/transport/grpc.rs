@@ -323,10 +323,12 @@ impl Body for Counted {
             let piece = this.rest.split_to(this.rest.len().min(PIECE_BYTES));
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
-        if !this.is_urgent {
-            ready!(core_thread::poll_state(context));
-        }
-        let mut polled = Pin::new(&mut this.body).poll_frame(context);
+        let mut poll_body =
+            |context: &mut Context<'_>| Pin::new(&mut this.body).poll_frame(context);
+        let mut polled = match this.is_urgent {
+            true => poll_body(context),
+            false => core_thread::poll_pausable(context, poll_body),
+        };
         match &mut polled {
             Poll::Pending => {}
             Poll::Ready(None) => this.finish(Code::Unknown as usize),

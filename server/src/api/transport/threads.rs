@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Barrier};
 use std::thread::JoinHandle;
 
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::thread_placement::{Runtimes, offload};
@@ -67,7 +67,7 @@ impl Threads {
 impl Thread {
     #[allow(clippy::disallowed_methods)] // Outside of simulation: there, services are called directly.
     fn start(number: usize, end: Arc<Barrier>) -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = core_thread::runtime()?;
         let handle = runtime.handle().clone();
         let (running, stopped) = oneshot::channel::<Infallible>();
         let join = std::thread::Builder::new()

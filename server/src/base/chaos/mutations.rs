@@ -7,19 +7,19 @@ use baton_proto::log::Command;
 use baton_proto::log::command::Op;
 use baton_proto::v1::OwnedShard;
 use baton_recipes_core::shards::Keys;
-use baton_state_machine::{RowChange, State};
+use baton_state_machine::RowChange;
 use bytes::Bytes;
-use parking_lot::RwLock;
 use prost::Message;
 use tokio::time::{Instant, sleep};
 
 use super::{Mutant, by_wall_clock, planted};
+use crate::base::state_lock::StateLock;
 
 /// Returns the likely revision of a put that is the only pending proposal, so that it is acknowledged before it commits.
 pub fn guess_revision(
     command: &Bytes,
     pending: impl FnOnce() -> usize,
-    state: &RwLock<State>,
+    state: &StateLock,
 ) -> Option<i64> {
     if !planted(Mutant::AckBeforeQuorum) {
         return None;
@@ -81,12 +81,7 @@ pub fn split_off_positions(batch: &mut Vec<RowChange>) -> Option<Vec<RowChange>>
 }
 
 /// Replaces the fencing tokens of a worker's shards with the revision at which the worker joined.
-pub fn use_join_revision(
-    state: &RwLock<State>,
-    keys: &Keys,
-    worker: &str,
-    shards: &mut [OwnedShard],
-) {
+pub fn use_join_revision(state: &StateLock, keys: &Keys, worker: &str, shards: &mut [OwnedShard]) {
     if planted(Mutant::ShardTokenStale)
         && let Some(joined) = state.read().create_revision(&keys.worker(worker))
     {

@@ -1,0 +1,83 @@
+//! The lock around the state machine.
+//!
+//! A heavy entry holds the lock for seconds, so a thread that serves connections may wait for it only inside
+//! [`pausable`](super::core_thread::pausable). Debug builds check this at every acquisition, whether or not the lock is held.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use baton_state_machine::State;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+thread_local! {
+    /// False on the core thread and the RPC threads, except during a pausable poll.
+    static MAY_BLOCK: Cell<bool> = const { Cell::new(true) };
+}
+
+/// A read-write lock around the [`State`].
+#[derive(Debug)]
+pub struct StateLock(RwLock<State>);
+
+impl StateLock {
+    /// Creates an unlocked lock.
+    pub fn new(state: State) -> Self {
+        Self(RwLock::new(state))
+    }
+
+    /// Acquires the read lock.
+    ///
+    /// # Panics
+    /// In debug builds, on a thread that serves connections, outside `pausable`.
+    #[cfg_attr(debug_assertions, track_caller)]
+    pub fn read(&self) -> RwLockReadGuard<'_, State> {
+        assert_may_block();
+        self.0.read()
+    }
+
+    /// Acquires the read lock outside `pausable`. Only for code that never runs concurrently with the application of an entry:
+    /// the apply loop, its effects, and methods that borrow Raft's state machine mutably.
+    pub(crate) fn read_in_apply_loop(&self) -> RwLockReadGuard<'_, State> {
+        self.0.read()
+    }
+
+    /// Acquires the read lock if that needs no waiting.
+    pub fn try_read(&self) -> Option<RwLockReadGuard<'_, State>> {
+        self.0.try_read()
+    }
+
+    /// Acquires the write lock. Panics as [`read`](Self::read) does.
+    #[cfg_attr(debug_assertions, track_caller)]
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, State> {
+        assert_may_block();
+        self.0.write()
+    }
+
+    /// Acquires the write lock, unless that takes longer than `timeout`.
+    pub(crate) fn try_write_for(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, State>> {
+        self.0.try_write_for(timeout)
+    }
+}
+
+#[cfg_attr(debug_assertions, track_caller)]
+fn assert_may_block() {
+    debug_assert!(
+        MAY_BLOCK.get(),
+        "the state was locked outside `pausable`, where a heavy entry would block heartbeats and renewals"
+    );
+}
+
+/// Forbids this thread to wait for the lock, except inside [`allow_blocking`].
+pub(super) fn forbid_blocking() {
+    MAY_BLOCK.set(false);
+}
+
+/// Runs `poll`, during which no heavy entry can hold the lock.
+pub(super) fn allow_blocking<T>(poll: impl FnOnce() -> T) -> T {
+    if !cfg!(debug_assertions) {
+        return poll();
+    }
+    let before = MAY_BLOCK.replace(true);
+    let polled = poll();
+    MAY_BLOCK.set(before);
+    polled
+}
