@@ -10,6 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use prost::Message;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{mpsc, watch};
 
+use super::idle;
 use super::state_lock::{self, StateLock};
 
 /// Longer messages count as long work.
@@ -30,8 +32,13 @@ const BRIEF_KEYS: usize = 64;
 pub const OFFLOAD_BYTES: usize = 1 << 20;
 /// Maximum time that a writer queues for the state's lock without pausing the readers, which block behind it.
 pub const WRITE_WAIT_MAX: Duration = Duration::from_millis(5);
-/// Upper bound on the event-loop turns between the arrival of a renewal on a new connection and its processing.
-const DRAIN_TURNS: usize = 32;
+/// Maximum number of [turns](idle::wait) for which [`drain`] waits for busy threads.
+const DRAIN_TURNS_MAX: usize = 32;
+/// Maximum number of rounds of [`drain`]. A stream of new connections causes a handoff in every round.
+const DRAIN_ROUNDS_MAX: usize = 8;
+
+/// Number of [handoffs](note_handoff) in this process.
+static HANDOFFS: AtomicUsize = AtomicUsize::new(0);
 
 /// The [`connection`] of work that belongs to none.
 pub const NO_CONNECTION: usize = 0;
@@ -154,9 +161,15 @@ pub fn visit<T>(thread: Thread, connection: usize, poll: impl FnOnce() -> T) -> 
 
 /// Builds the runtime of the core thread or of an RPC thread.
 pub fn runtime() -> io::Result<Runtime> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .on_thread_park(idle::on_park)
+        .build()?;
     // The first task, on whichever thread drives the runtime.
-    runtime.spawn(async { state_lock::forbid_blocking() });
+    runtime.spawn(async {
+        state_lock::forbid_blocking();
+        idle::enable();
+    });
     Ok(runtime)
 }
 
@@ -170,21 +183,45 @@ pub fn rpc_thread_count() -> usize {
     RPC_THREADS.with_borrow(Vec::len)
 }
 
-/// Returns once the core thread, which calls this, and every RPC thread have handled the requests that reached their sockets
-/// before the call.
+/// Records that a socket was registered with a runtime, or that a task moved to another thread. Either can give work to a thread
+/// that [`drain`] has already seen idle.
+pub fn note_handoff() {
+    HANDOFFS.fetch_add(1, Ordering::Relaxed);
+}
+
+/// Waits for the core thread, which calls this, and for every RPC thread to process the requests that have arrived.
+///
+/// On return, every request that was in a socket or a listen queue at the call has run until it finished or had to wait for
+/// something other than these threads: its client (a TLS handshake, flow control), Raft, a timer, the blocking pool or the end
+/// of a [pause](pause_readers). A renewal moves its deadline before it waits for any of these, unless its auth token is not
+/// replicated yet or its stream has too many renewals in flight.
+///
+/// In each round, every thread polls its sockets and runs [until it is idle](idle). The wait ends after two consecutive rounds
+/// without a [handoff](note_handoff): in the first, connections read their sockets, and in the second, calls run that a
+/// connection woke on another thread. Idle threads pass a round without waiting for a timer.
+///
+/// Load cannot prolong the wait beyond [`DRAIN_ROUNDS_MAX`] rounds and [`DRAIN_TURNS_MAX`] turns in all, which take about 0.2 s
+/// unless turns are slow. The guarantee does not hold if either limit is reached. A blocked thread takes no turns, so the
+/// caller needs a timeout.
 pub async fn drain() {
-    let turns = || async {
-        for _ in 0..DRAIN_TURNS {
-            tokio::task::yield_now().await;
+    let (mut turns, mut calm_rounds) = (DRAIN_TURNS_MAX, 0);
+    for _ in 0..DRAIN_ROUNDS_MAX {
+        let handoffs = HANDOFFS.load(Ordering::Relaxed);
+        let wait = |runtime: &Handle| runtime.spawn(idle::wait(turns));
+        let waits: Vec<_> = RPC_THREADS.with_borrow(|all| all.iter().map(wait).collect());
+        turns = idle::wait(turns).await;
+        for wait in waits {
+            // Fails only if the thread has stopped.
+            turns = turns.min(wait.await.unwrap_or(turns));
         }
-    };
-    let on_each = |runtimes: &Vec<Handle>| runtimes.iter().map(|r| r.spawn(turns())).collect();
-    let drains: Vec<_> = RPC_THREADS.with_borrow(on_each);
-    for drained in drains {
-        // Fails only if the thread has stopped.
-        let _ = drained.await;
+        calm_rounds = match HANDOFFS.load(Ordering::Relaxed) == handoffs {
+            true => calm_rounds + 1,
+            false => 0,
+        };
+        if calm_rounds == 2 || turns == 0 {
+            return;
+        }
     }
-    turns().await;
 }
 
 /// Write-locks the state without making readers block behind a long reader.
@@ -337,6 +374,42 @@ mod tests {
             read_state().await;
         });
         assert!(read.unwrap_err().is_panic());
+    }
+
+    #[test]
+    fn drain_waits_for_a_request_that_takes_many_turns() {
+        let is_processed = serve(async {
+            let (client, socket) = tokio::net::UnixStream::pair().unwrap();
+            let request = tokio::spawn(async move {
+                socket.readable().await.unwrap();
+                for _ in 0..10 * DRAIN_TURNS_MAX {
+                    tokio::task::yield_now().await;
+                }
+            });
+            client.writable().await.unwrap();
+            client.try_write(b"renew").unwrap();
+            drain().await;
+            request.is_finished()
+        });
+        assert!(is_processed.unwrap());
+    }
+
+    #[test]
+    fn drain_ends_on_a_thread_that_is_never_idle() {
+        let drained = serve(async {
+            tokio::spawn(async {
+                loop {
+                    tokio::task::yield_now().await;
+                }
+            });
+            drain().await;
+        });
+        drained.unwrap();
+    }
+
+    #[test]
+    fn an_idle_thread_does_not_use_up_its_turns() {
+        assert_ne!(serve(idle::wait(DRAIN_TURNS_MAX)).unwrap(), 0);
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ pub(crate) mod core_thread;
 pub(crate) mod cpu_pressure;
 pub(crate) mod fair_semaphore;
 pub mod feature_level;
+mod idle;
 pub(crate) mod incarnation;
 pub(crate) mod log_throttle;
 pub mod memory;

@@ -17,7 +17,7 @@ use tokio_util::either::Either;
 
 use super::thread_placement::Placement;
 use crate::base::ack_timeout::ConnectionAckTimeout;
-use crate::base::platform;
+use crate::base::{core_thread, platform};
 use crate::config::Url;
 
 /// Length of the accept queue, which the kernel caps at `somaxconn`. When a member fails, all its clients arrive at once.
@@ -224,6 +224,7 @@ impl Socket {
     }
 
     fn register(self) -> io::Result<Registration> {
+        core_thread::note_handoff();
         Ok(match self {
             Self::Tcp(stream) => Either::Left(tokio::net::TcpStream::from_std(stream)?),
             Self::Unix(stream) => Either::Right(tokio::net::UnixStream::from_std(stream)?),

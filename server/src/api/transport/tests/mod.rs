@@ -18,6 +18,7 @@ use super::*;
 use crate::api::grpc::Routes;
 use crate::api::http::{Http, Probe};
 use crate::base::ack_timeout::ConnectionAckTimeout;
+use crate::base::core_thread;
 use crate::config::Url;
 use crate::telemetry::metrics::{Metrics, ScrapeValues};
 
@@ -174,6 +175,43 @@ async fn one_port_serves_grpc_and_plain_http() {
     let answer = running.http1("/health").await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     assert!(answer.ends_with(r#"{"health":"true","reason":""}"#));
+}
+
+#[test]
+fn drain_waits_for_requests_on_connections_that_are_not_accepted_yet() {
+    let core = core_thread::runtime().unwrap();
+    core.block_on(core.spawn(drain_unaccepted_requests()))
+        .unwrap();
+}
+
+async fn drain_unaccepted_requests() {
+    const CLIENTS: usize = 8;
+    let (mut handlers, _) = handlers(ConnectionLimiter::within(u64::MAX)).await;
+    let (handled, requests) = mpsc::unbounded_channel();
+    handlers.http = Arc::new(move |_, _| {
+        let handled = handled.clone();
+        Box::pin(async move {
+            for _ in 0..200 {
+                tokio::task::yield_now().await;
+            }
+            handled.send(()).unwrap();
+            Response::default()
+        })
+    });
+    let listeners = bind(&Url::parse_list("http://127.0.0.1:0").unwrap(), false).unwrap();
+    let address = listeners[0].address().unwrap();
+    let _clients = [(); CLIENTS].map(|()| {
+        let mut client = TcpStream::connect(&address).unwrap();
+        io::Write::write_all(&mut client, b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        client
+    });
+    let threads = Threads::start(2).unwrap();
+    let protocols = Protocols::Http(Paths::Client);
+    let listeners = listeners.into_iter().map(|it| (it, protocols)).collect();
+    let (limits, runtimes) = (ConnectionLimits::for_peers(), threads.runtimes());
+    let _server = Server::start(listeners, &handlers, &limits, runtimes).unwrap();
+    core_thread::drain().await;
+    assert_eq!(requests.len(), CLIENTS);
 }
 
 #[tokio::test]

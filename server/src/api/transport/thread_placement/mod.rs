@@ -343,6 +343,7 @@ impl PlacedTask {
             return false;
         }
         if let Some(work) = self.work.take() {
+            core_thread::note_handoff();
             if self.is_connection {
                 self.placement.moves.fetch_add(1, Ordering::Relaxed);
             }
