@@ -4,7 +4,7 @@ use super::settings::Settings;
 use super::{Config, ConfigError, KeyPair, LogOutput, Url, log};
 
 /// Defaults that differ from those of an ordinary member.
-pub(super) const DEFAULTS: [(&str, &str); 3] = [
+const DEFAULTS: [(&str, &str); 3] = [
     ("listen-client-urls", "http://127.0.0.1:0"),
     ("listen-peer-urls", "http://127.0.0.1:0"),
     ("log-level", "warn"),
@@ -89,8 +89,23 @@ impl DevCluster {
     }
 }
 
+/// Checks the command line against `--dev`, and adds the [`DEFAULTS`] if that flag is on.
+pub(super) fn apply(from_args: &mut Settings) -> Result<(), ConfigError> {
+    if from_args.is_on("dev") {
+        check(from_args)?;
+        for (name, value) in DEFAULTS {
+            from_args.set_default(name, value);
+        }
+    } else if from_args.is_given("members") {
+        return Err(ConfigError::usage(
+            "--members requires --dev: use --initial-cluster for a permanent cluster",
+        ));
+    }
+    Ok(())
+}
+
 /// Rejects the flags that contradict `--dev`.
-pub(super) fn check(settings: &Settings) -> Result<(), ConfigError> {
+fn check(settings: &Settings) -> Result<(), ConfigError> {
     for name in settings.given_names() {
         let value = settings.text(name);
         let why = match name {

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::discovery::Discovery;
+use super::flags::DEFAULT_TOKEN;
 use super::settings::Settings;
 use super::{ConfigError, Url, bootstrap, invalid_config};
-
-/// The default of `--initial-cluster-token`.
-pub(super) const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// Settings that apply only to a member without data.
 #[derive(Clone, Debug)]

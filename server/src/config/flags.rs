@@ -18,6 +18,9 @@ use security::SECURITY;
 
 use super::value::Kind;
 
+/// The default of `--initial-cluster-token`.
+pub(super) const DEFAULT_TOKEN: &str = "etcd-cluster";
+
 /// The effect of setting a flag.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Effect {

@@ -234,16 +234,18 @@ fn load_with(
     env: &[(String, String)],
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
 ) -> Result<Action, ConfigError> {
-    match settings::read(args, env, read_file)? {
-        Request::Help => Ok(Action::Print(flags::help())),
-        Request::Version => Ok(Action::Version(version())),
-        Request::Start(settings) if settings.is_given("members") => DevCluster::resolve(&settings)
-            .map(Action::Supervise)
-            .map_err(invalid_config),
-        Request::Start(settings) => resolve(settings)
-            .map(|config| Action::Serve(Box::new(config)))
-            .map_err(invalid_config),
-    }
+    let mut from_args = match settings::read_args(args)? {
+        Request::Help => return Ok(Action::Print(flags::help())),
+        Request::Version => return Ok(Action::Version(version())),
+        Request::Start(from_args) => from_args,
+    };
+    dev::apply(&mut from_args)?;
+    let settings = settings::complete(from_args, env, read_file)?;
+    let action = match settings.is_given("members") {
+        true => DevCluster::resolve(&settings).map(Action::Supervise),
+        false => resolve(settings).map(|config| Action::Serve(Box::new(config))),
+    };
+    action.map_err(invalid_config)
 }
 
 fn invalid_config(message: String) -> ConfigError {

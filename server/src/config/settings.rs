@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::flags::{self, Effect, Flag};
 use super::value::{self, Kind};
-use super::{ConfigError, dev, file};
+use super::{ConfigError, file};
 
 /// Explicitly set values by flag name. Each is valid for its flag's kind.
 #[derive(Debug, Default)]
@@ -88,6 +88,11 @@ impl Settings {
     /// Returns the names of the flags that were set explicitly.
     pub(super) fn given_names(&self) -> impl Iterator<Item = &'static str> {
         self.given.keys().copied()
+    }
+
+    /// Sets a flag, unless it is already set.
+    pub(super) fn set_default(&mut self, name: &'static str, value: &str) {
+        self.given.entry(name).or_insert_with(|| value.to_owned());
     }
 
     /// Moves values set under deprecated names to the current ones. Setting both fails with etcd's error message.
@@ -169,41 +174,18 @@ fn same_value(flag: &Flag, text: &str, other: &str) -> bool {
     }
 }
 
-/// Reads the command line, then the environment or the file.
-pub(super) fn read(
-    args: &[String],
+/// Completes the settings of the command line from the environment, or replaces them with those of the config file.
+pub(super) fn complete(
+    mut from_args: Settings,
     env: &[(String, String)],
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
-) -> Result<Request, ConfigError> {
+) -> Result<Settings, ConfigError> {
     let env = env.iter().filter(|(name, _)| !is_for_clients(name));
     let env = &env.cloned().collect::<Vec<_>>();
-    let mut from_args = match read_args(args)? {
-        Parsed::Help => return Ok(Request::Help),
-        Parsed::Settings(settings) => settings,
-    };
-    if value::parse_bool(from_args.get("version")) == Some(true) {
-        return Ok(Request::Version);
-    }
-    let is_dev = from_args.is_on("dev");
-    if is_dev {
-        dev::check(&from_args)?;
-    } else if from_args.is_given("members") {
-        return Err(ConfigError::usage(
-            "--members requires --dev: use --initial-cluster for a permanent cluster",
-        ));
-    }
     let path = from_args.given.remove("config-file");
     let mut settings = match path.as_deref().or_else(|| config_file_of(env)) {
         // A developer's environment may configure a real member, whose data and ports a test must not use.
-        _ if is_dev => {
-            for (name, value) in dev::DEFAULTS {
-                from_args
-                    .given
-                    .entry(name)
-                    .or_insert_with(|| value.to_owned());
-            }
-            from_args
-        }
+        _ if from_args.is_on("dev") => from_args,
         Some(path) => {
             let settings = from_file(path, !from_args.given.is_empty(), read_file)?;
             security::check_overridden(&settings, &from_args, env, path)?;
@@ -216,7 +198,7 @@ pub(super) fn read(
     };
     settings.rename()?;
     settings.check_ignored()?;
-    Ok(Request::Start(settings))
+    Ok(settings)
 }
 
 fn from_file(
@@ -262,13 +244,8 @@ fn from_file(
     Ok(settings)
 }
 
-enum Parsed {
-    Help,
-    Settings(Settings),
-}
-
 /// Parses Go's flag syntax: `-f v`, `--f v` or `--f=v`, and `--f` or `--f=true` for booleans. The last occurrence wins.
-fn read_args(args: &[String]) -> Result<Parsed, ConfigError> {
+pub(super) fn read_args(args: &[String]) -> Result<Request, ConfigError> {
     let mut settings = Settings::default();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
@@ -279,10 +256,10 @@ fn read_args(args: &[String]) -> Result<Parsed, ConfigError> {
             return Err(not_a_flag(arg));
         }
         if arg == "--" {
-            return match args.next() {
-                Some(rest) => Err(not_a_flag(rest)),
-                None => Ok(Parsed::Settings(settings)),
-            };
+            match args.next() {
+                Some(rest) => return Err(not_a_flag(rest)),
+                None => break,
+            }
         }
         let (name, inline) = match body.split_once('=') {
             Some((name, value)) => (name, Some(value)),
@@ -292,7 +269,7 @@ fn read_args(args: &[String]) -> Result<Parsed, ConfigError> {
             return Err(ConfigError::usage(format!("bad flag syntax: {arg}")));
         }
         if name == "h" || name == "help" {
-            return Ok(Parsed::Help);
+            return Ok(Request::Help);
         }
         let flag = flags::find(name).ok_or_else(|| {
             let hint = match flags::nearest(name) {
@@ -316,7 +293,10 @@ fn read_args(args: &[String]) -> Result<Parsed, ConfigError> {
         })?;
         settings.given.insert(flag.name, text.to_owned());
     }
-    Ok(Parsed::Settings(settings))
+    if value::parse_bool(settings.get("version")) == Some(true) {
+        return Ok(Request::Version);
+    }
+    Ok(Request::Start(settings))
 }
 
 fn not_a_flag(arg: &str) -> ConfigError {

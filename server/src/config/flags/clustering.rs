@@ -1,8 +1,7 @@
 //! Clustering flags: bootstrap, membership and compaction.
 
 use super::Effect::{Honored, Ignored};
-use super::{Flag, flag};
-use crate::config::first_start::DEFAULT_TOKEN;
+use super::{DEFAULT_TOKEN, Flag, flag};
 use crate::config::value::Kind::{Bool, Duration, OneOf, Text, Uint};
 
 /// The values of `--v2-deprecation` across all etcd releases.

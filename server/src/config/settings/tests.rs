@@ -6,10 +6,11 @@ fn load(args: &[&str], env: &[(&str, &str)], file: &str) -> Result<Settings, Str
     let args: Vec<_> = args.iter().map(|arg| (*arg).to_owned()).collect();
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let env: Vec<_> = env.iter().map(owned).collect();
-    match read(&args, &env, &|_| Ok(file.to_owned())) {
-        Ok(Request::Start(settings)) => Ok(settings),
-        Ok(other) => panic!("{other:?}"),
-        Err(refusal) => Err(refusal.message),
+    match read_args(&args).map_err(|refusal| refusal.message)? {
+        Request::Start(from_args) => {
+            complete(from_args, &env, &|_| Ok(file.to_owned())).map_err(|refusal| refusal.message)
+        }
+        other => panic!("{other:?}"),
     }
 }
 
