@@ -6,13 +6,11 @@
 
 use std::time::Duration;
 
-use super::rewrite;
+use super::rewrite::{self, is_mostly_unused, members_before};
 use crate::base::memory;
 use crate::core::Core;
 use crate::storage::compactor::Compactor;
 
-/// Minimum unused space that justifies a defragmentation.
-const UNUSED_BYTES_MIN: u64 = 64 << 20;
 /// Larger stores are left to manual defragmentation: a merge takes about 10 s per gigabyte, and concurrent writes stay in memory
 /// until it ends. Under a memory limit they eventually wait, so a small limit lowers this size.
 const MERGED_BYTES_MAX: u64 = 4 << 30;
@@ -59,30 +57,5 @@ pub async fn run(core: &Core, compactor: &Compactor) {
             in_use,
             "reclaimed disk space"
         );
-    }
-}
-
-/// Returns this member's position in the stagger: the number of members with a lower ID.
-pub fn members_before(core: &Core) -> u32 {
-    let state = core.state().read();
-    let before = state.members().range(..core.member_id());
-    u32::try_from(before.count()).unwrap_or(u32::MAX)
-}
-
-/// Whether `occupied` bytes on disk exceed twice the `of_use` live bytes by enough to be worth reclaiming.
-pub fn is_mostly_unused(occupied: u64, of_use: u64) -> bool {
-    occupied > UNUSED_BYTES_MIN + 2 * of_use
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_store_is_mostly_unused_when_less_than_half_is_live() {
-        const MB: u64 = 1 << 20;
-        assert!(is_mostly_unused(1000 * MB, 6 * MB));
-        assert!(!is_mostly_unused(1000 * MB, 600 * MB));
-        assert!(!is_mostly_unused(60 * MB, 0), "small stores are exempt");
     }
 }

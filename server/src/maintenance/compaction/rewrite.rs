@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use baton_state_machine::{CompactCursor, RowChange, State, rows_before};
 
-use super::defrag::{is_mostly_unused, members_before};
 use crate::core::Core;
 use crate::core::admission::Admission;
 use crate::storage::compactor::Compactor;
 use crate::storage::{LiveRows, out_of_space};
 
+/// Minimum unused space that justifies a rewrite or a defragmentation.
+const UNUSED_BYTES_MIN: u64 = 64 << 20;
 /// Maximum size of the surviving rows, because a copy takes about 10 s per gigabyte. Above it, rows are deleted individually.
 const LIVE_BYTES_MAX: u64 = 1 << 30;
 /// Maximum number of surviving rows, because their keys are listed in memory.
@@ -136,4 +137,29 @@ async fn find_live_rows(core: &Core, revision: i64) -> Option<LiveRows> {
     }
     let behind = rows_before(revision);
     Some(LiveRows { keys, behind })
+}
+
+/// Returns this member's position in the stagger: the number of members with a lower ID.
+pub fn members_before(core: &Core) -> u32 {
+    let state = core.state().read();
+    let before = state.members().range(..core.member_id());
+    u32::try_from(before.count()).unwrap_or(u32::MAX)
+}
+
+/// Whether `occupied` bytes on disk exceed twice the `of_use` live bytes by enough to be worth reclaiming.
+pub fn is_mostly_unused(occupied: u64, of_use: u64) -> bool {
+    occupied > UNUSED_BYTES_MIN + 2 * of_use
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_is_mostly_unused_when_less_than_half_is_live() {
+        const MB: u64 = 1 << 20;
+        assert!(is_mostly_unused(1000 * MB, 6 * MB));
+        assert!(!is_mostly_unused(1000 * MB, 600 * MB));
+        assert!(!is_mostly_unused(60 * MB, 0), "small stores are exempt");
+    }
 }
