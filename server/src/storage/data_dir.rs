@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use super::Disk;
 use super::etcd::{self, Fingerprint};
 use super::fjall_store::{FjallStore, StateError};
-use super::fs_util::{FileLock, sync_dir, write_durably};
+use super::fs_util::{FileLock, ownership_hint, sync_dir, write_durably};
 use super::real_disk::RealDisk;
 
 /// Data directory format version that this release writes.
@@ -186,17 +186,6 @@ pub enum DataDirError {
         /// The underlying error.
         source: io::Error,
     },
-}
-
-/// Returns a hint about file ownership for a permission error, or an empty string.
-pub(super) fn ownership_hint(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::PermissionDenied => {
-            ". The data directory and its contents must be owned by the user that runs batond: run `chown -R USER` on the \
-             directory with that user, or start batond as the directory's owner"
-        }
-        _ => "",
-    }
 }
 
 impl DataDir {

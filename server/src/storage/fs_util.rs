@@ -13,6 +13,17 @@ const WALKS_MAX: usize = 100;
 /// Maximum number of concurrent fsyncs. On a stalled disk their latencies then overlap instead of adding up.
 const SYNCS_MAX: usize = 16;
 
+/// Returns a hint about file ownership for a permission error, or an empty string.
+pub(super) fn ownership_hint(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            ". The data directory and its contents must be owned by the user that runs batond: run `chown -R USER` on the \
+             directory with that user, or start batond as the directory's owner"
+        }
+        _ => "",
+    }
+}
+
 /// Recursively copies `from` to the new directory `to`, using `copy_file` for each file.
 pub(super) fn copy(
     from: &Path,

@@ -22,7 +22,7 @@ use baton_snapshot::{Database, bucket};
 use serde::{Deserialize, Serialize};
 
 use super::Identity;
-use super::fs_util::FileLock;
+use super::fs_util::{FileLock, ownership_hint};
 use members::Members;
 use wal::{Content, SnapshotMark, Wal};
 
@@ -58,10 +58,7 @@ pub enum EtcdError {
         what: String,
     },
     /// A file cannot be read.
-    #[error(
-        "cannot read {path}: {source}{}",
-        super::data_dir::ownership_hint(source)
-    )]
+    #[error("cannot read {path}: {source}{}", ownership_hint(source))]
     Io {
         /// The file or directory.
         path: PathBuf,
