@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use baton_proto::mvccpb::KeyValue;
-use baton_state_machine::{COMPACT_KEY, REVISION_BUMP_KEY, Rev, Size, Table};
+use baton_state_machine::{REVISION_BUMP_KEY, Rev, Size, Table};
 use bytes::Bytes;
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
@@ -97,12 +97,7 @@ pub fn save_if_contradicted(
 
 /// Whether `own` and a `later` state differ in a change that neither has compacted, up to the revision of `own`.
 fn is_contradicted(own: &dyn Snapshot, later: &dyn Snapshot) -> io::Result<bool> {
-    let compacted = |view: &dyn Snapshot| {
-        io::Result::Ok(compact_revision(
-            view.get(Table::Meta, COMPACT_KEY)?.as_deref(),
-        ))
-    };
-    let (ours, theirs) = (compacted(own)?, compacted(later)?);
+    let (ours, theirs) = (compact_revision(own)?, compact_revision(later)?);
     let (mut is_contradicted, mut newest) = (false, 0);
     own.each(Table::Rev, &mut |key, value| {
         newest = Rev::from_row_key(key).map_or(newest, |(rev, _)| rev.main);
@@ -155,8 +150,8 @@ fn differences(
     own: &dyn Snapshot,
     majority: &dyn Snapshot,
 ) -> io::Result<Vec<(Bytes, &'static str)>> {
-    let our_compacted = compact_revision(own.get(Table::Meta, COMPACT_KEY)?.as_deref());
-    let their_compacted = compact_revision(majority.get(Table::Meta, COMPACT_KEY)?.as_deref());
+    let our_compacted = compact_revision(own)?;
+    let their_compacted = compact_revision(majority)?;
     // The majority has moved on. The marker of the alarm's revision bump is the same log entry on both sides. Without it, the
     // same revision is the best approximation.
     let markers = (

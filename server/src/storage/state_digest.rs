@@ -122,16 +122,17 @@ impl StateDigests {
     }
 }
 
-/// Returns the compact revision that a row under [`COMPACT_KEY`] holds, or 0 if there is no such row.
-pub fn compact_revision(row: Option<&[u8]>) -> i64 {
-    let bytes = row.and_then(|row| row.try_into().ok());
-    bytes.map_or(0, i64::from_be_bytes)
+/// Returns the compact revision of `view`, or 0 if it has never been compacted.
+pub(super) fn compact_revision(view: &dyn Snapshot) -> io::Result<i64> {
+    let row = view.get(Table::Meta, COMPACT_KEY)?;
+    let bytes = row.as_deref().and_then(|row| row.try_into().ok());
+    Ok(bytes.map_or(0, i64::from_be_bytes))
 }
 
 /// Sums the hashes of all rows. Members remove compacted history at their own pace, so at and below the compact revision only
 /// the rows that are still visible count.
 pub(crate) async fn digest(view: Arc<dyn Snapshot>) -> io::Result<u64> {
-    let compacted = compact_revision(view.get(Table::Meta, COMPACT_KEY)?.as_deref());
+    let compacted = compact_revision(&*view)?;
     let mut sum = 0_u64;
     // Hash of a user key to the hash of its row. Sixteen bytes per key, however long the keys are.
     let mut visible = BTreeMap::<u64, u64>::new();
