@@ -317,6 +317,20 @@ impl Frames {
         self.filled = 0;
         Some(self.bytes)
     }
+
+    /// Returns the next frame if it has already arrived. Reads the socket directly, because the runtime's record of its readiness
+    /// may predate a stall.
+    fn queued(&mut self) -> Option<[u8; FRAME]> {
+        let socket: &UnixStream = self.socket.as_ref();
+        while self.filled < FRAME {
+            match rustix::io::read(socket, &mut self.bytes[self.filled..]) {
+                Ok(0) | Err(_) => return None,
+                Ok(count) => self.filled += count,
+            }
+        }
+        self.filled = 0;
+        Some(self.bytes)
+    }
 }
 
 impl Supervisor {
@@ -582,15 +596,10 @@ impl Monitor {
     ) -> std::io::Result<ExitStatus> {
         let mut is_owned = true;
         loop {
-            let next = match self.stopping {
-                Stopping::No => Some(self.until.terminate),
-                Stopping::Terminating => Some(self.until.kill),
-                Stopping::Killed => None,
-            };
             tokio::select! {
                 biased;
                 status = child.wait() => return status,
-                () = at(next) => self.escalate(),
+                () = at(self.next_deadline()) => self.handle_deadline(directives),
                 directive = directives.next(), if is_owned => match directive {
                     Some(directive) => self.apply(Directive::decode(&directive)),
                     None => {
@@ -609,6 +618,25 @@ impl Monitor {
                     self.handle_suspension(reports).await;
                 }
             }
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Duration> {
+        match self.stopping {
+            Stopping::No => Some(self.until.terminate),
+            Stopping::Terminating => Some(self.until.kill),
+            Stopping::Killed => None,
+        }
+    }
+
+    /// Escalates, unless a renewal that arrived while this process was stalled extends the deadline.
+    fn handle_deadline(&mut self, directives: &mut Frames) {
+        while self.next_deadline().is_some_and(|next| now() >= next) {
+            let Some(directive) = directives.queued() else {
+                self.escalate();
+                return;
+            };
+            self.apply(Directive::decode(&directive));
         }
     }
 
@@ -815,6 +843,47 @@ mod tests {
         }
         assert_eq!(Directive::decode(&[0; FRAME]), None);
         assert_eq!(Report::decode(&[0; FRAME]), None);
+    }
+
+    /// Returns the state of a supervisor that resumes past its deadline and finds `renewals` in its socket.
+    fn after_stall(renewals: &[Duration]) -> Stopping {
+        let until = |time| Deadline {
+            terminate: time,
+            kill: time,
+            cause: Cause::Loss,
+        };
+        let mut command = Command::new("cat");
+        command.stdin(Stdio::piped()).process_group(0);
+        let child = command.kill_on_drop(true).spawn().expect("a command");
+        let pid =
+            Pid::from_raw(child.id().expect("a running command").cast_signed()).expect("a pid");
+        let (ours, theirs) = UnixStream::pair().expect("a socket pair");
+        for time in renewals {
+            let frame = Directive::Until(until(*time)).encode();
+            assert_eq!(send(&theirs, &frame, SendFlags::empty()), Ok(FRAME));
+        }
+        let mut monitor = Monitor {
+            command: pid,
+            processes: ProcessSet::Group(pid),
+            until: until(Duration::ZERO),
+            stopping: Stopping::No,
+            is_asked_to_end: false,
+            options: SupervisorOptions::parse(OsStr::new("quiet")),
+        };
+        let (directives, _reports) = ours.into_split();
+        monitor.handle_deadline(&mut Frames::new(directives));
+        monitor.stopping
+    }
+
+    #[tokio::test]
+    async fn a_renewal_that_was_queued_during_a_stall_keeps_the_command_running() {
+        let renewals = [now(), now() + Duration::from_secs(3600)];
+        assert_eq!(after_stall(&renewals), Stopping::No);
+    }
+
+    #[tokio::test]
+    async fn queued_renewals_that_have_expired_do_not_delay_the_kill() {
+        assert_eq!(after_stall(&[now(), now()]), Stopping::Killed);
     }
 
     #[test]
