@@ -153,6 +153,30 @@ async fn an_unlock_with_a_stale_token_does_not_release_a_newer_hold() {
 }
 
 #[tokio::test]
+async fn an_unlock_finds_its_token_among_those_of_other_locks() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let lease = grant(client, 600).await;
+    let other = token(&acquire(client, "other", lease).await);
+    for is_one_header in [true, false] {
+        let held = acquire(client, "job", lease).await;
+        let own = token(&held);
+        let values = match is_one_header {
+            true => vec![format!("{other}, {own}")],
+            false => vec![other.to_string(), own.to_string()],
+        };
+        let key = held.into_inner().key;
+        let mut request = Request::new(pb::UnlockRequest { key });
+        for value in values {
+            let value = value.parse().expect("a header value");
+            request.metadata_mut().append("baton-fencing-token", value);
+        }
+        client.lock().unlock(request).await.expect("unlocked");
+        until_queue_len(client, "job", 0).await;
+    }
+}
+
+#[tokio::test]
 async fn a_call_whose_deadline_passes_while_it_waits_leaves_no_key() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();

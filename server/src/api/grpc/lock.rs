@@ -8,7 +8,6 @@ use baton_proto::v3lockpb as pb;
 use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
-use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use crate::coordination::Coordinator;
@@ -16,7 +15,6 @@ use crate::coordination::locks::metrics::Kind;
 
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
-use crate::rpc::metadata::FENCING_TOKEN;
 use crate::rpc::validate::wait_queue_name;
 
 /// The `Lock` service.
@@ -39,13 +37,8 @@ impl Lock {
         }
     }
 
-    /// Releases the hold with `token`, or else the current hold. Returns the resulting revision.
-    async fn unlock(
-        &self,
-        caller: &Caller,
-        key: &Bytes,
-        token: Option<i64>,
-    ) -> Result<i64, RpcError> {
+    /// Releases the current hold, unless the caller presents only other fencing tokens. Returns the resulting revision.
+    async fn unlock(&self, caller: &Caller, key: &Bytes) -> Result<i64, RpcError> {
         if key.is_empty() {
             return Err(RpcError::KeyNotProvided);
         }
@@ -55,13 +48,7 @@ impl Lock {
             .state()
             .read()
             .may_write(Some(caller), key)?;
-        let Some(token) = token else {
-            return self.release_current(caller, key).await;
-        };
-        match self.release(caller, key, token).await? {
-            Released::Gone(revision) => Ok(revision),
-            Released::Replaced => Ok(self.coordinator.core().state().read().revision()),
-        }
+        self.release_current(caller, key).await
     }
 
     /// Deletes the key if it was created at `create_revision`.
@@ -86,7 +73,9 @@ impl Lock {
     /// The applied state is usually current. If it turns out to be stale, this retries after a read barrier.
     async fn release_current(&self, caller: &Caller, key: &Bytes) -> Result<i64, RpcError> {
         let core = self.coordinator.core();
-        let created = || core.state().read().create_revision(key);
+        let tokens = &caller.fencing_tokens;
+        let is_meant = |token: &i64| tokens.is_empty() || tokens.contains(token);
+        let created = || core.state().read().create_revision(key).filter(is_meant);
         if let Some(create_revision) = created()
             && let Released::Gone(revision) = self.release(caller, key, create_revision).await?
         {
@@ -100,16 +89,6 @@ impl Lock {
         }
         Ok(core.state().read().revision())
     }
-}
-
-/// Parses the optional fencing token of an unlock request.
-fn fencing_token(metadata: &MetadataMap) -> Result<Option<i64>, RpcError> {
-    let Some(token) = metadata.get(FENCING_TOKEN) else {
-        return Ok(None);
-    };
-    let token = token.to_str().ok().and_then(|text| text.parse().ok());
-    let token = token.filter(|token| *token > 0);
-    token.map(Some).ok_or(RpcError::MalformedFencingToken)
 }
 
 #[tonic::async_trait]
@@ -140,35 +119,13 @@ impl pb::lock_server::Lock for Lock {
     ) -> Result<Response<pb::UnlockResponse>, Status> {
         let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
-        let token = fencing_token(request.metadata())?;
         let pb::UnlockRequest { key } = request.into_inner();
         let revision = self
-            .unlock(&caller, &key, token)
+            .unlock(&caller, &key)
             .await
             .map_err(RpcError::into_wrapped_status)?;
         Ok(Response::new(pb::UnlockResponse {
             header: Some(header::at(core, revision)),
         }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_fencing_token_is_absent_or_positive() {
-        let mut metadata = MetadataMap::new();
-        assert_eq!(fencing_token(&metadata), Ok(None));
-        for (text, token) in [
-            ("17", Ok(Some(17))),
-            ("0", Err(RpcError::MalformedFencingToken)),
-            ("-3", Err(RpcError::MalformedFencingToken)),
-            ("0x1f", Err(RpcError::MalformedFencingToken)),
-            ("", Err(RpcError::MalformedFencingToken)),
-        ] {
-            metadata.insert(FENCING_TOKEN, text.parse().unwrap());
-            assert_eq!(fencing_token(&metadata), token, "{text:?}");
-        }
     }
 }
