@@ -160,11 +160,31 @@ pub struct Finish {
 
 /// The job that becomes available when the head of a group leaves it.
 #[derive(Debug)]
-struct Successor {
+pub(super) struct Successor {
     /// Its id and its key in [`Dir::Group`]; `None` if the group has no other job.
-    next: Option<(String, KeyValue)>,
+    pub next: Option<(String, KeyValue)>,
     /// Holds while `next` is accurate.
-    unchanged: Compare,
+    pub unchanged: Compare,
+}
+
+impl Successor {
+    /// Finds the successor of the job `id` among the two oldest members of its group, which were `found` at `revision`.
+    pub fn of(keys: &Keys, group: &str, id: &str, found: &[KeyValue], revision: i64) -> Self {
+        let (own, members) = (keys.member(group, id), keys.members(group, 0));
+        let next = found.iter().find(|member| member.key != own);
+        let unchanged = match next {
+            Some(next) => if_created(&next.key, next.create_revision),
+            None => Compare {
+                result: CompareResult::Less.into(),
+                ..over(if_created(&members.key, revision + 1), members.range_end)
+            },
+        };
+        let next = next.and_then(|next| {
+            let segment = String::from_utf8_lossy(next.key.strip_prefix(&members.key[..])?);
+            Some((id::from_segment(&segment), next.clone()))
+        });
+        Self { next, unchanged }
+    }
 }
 
 impl Finish {
@@ -198,23 +218,8 @@ impl Finish {
         revision: i64,
     ) -> Option<&(String, KeyValue)> {
         let group = self.group()?;
-        let (own, members) = (keys.member(group, &self.job.id), keys.members(group, 0));
-        let next = found.iter().find(|member| member.key != own);
-        let unchanged = match next {
-            Some(next) => if_created(&next.key, next.create_revision),
-            None => Compare {
-                result: CompareResult::Less.into(),
-                ..over(if_created(&members.key, revision + 1), members.range_end)
-            },
-        };
-        let next = next.and_then(|next| {
-            let segment = String::from_utf8_lossy(next.key.strip_prefix(&members.key[..])?);
-            Some((id::from_segment(&segment), next.clone()))
-        });
-        self.successor
-            .insert(Successor { next, unchanged })
-            .next
-            .as_ref()
+        let successor = Successor::of(keys, group, &self.job.id, found, revision);
+        self.successor.insert(successor).next.as_ref()
     }
 
     /// Whether the claim is gone, given the response to a failed [`finish`] in which this job had position `index`.

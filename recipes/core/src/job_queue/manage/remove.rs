@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use baton_proto::etcdserverpb::compare::CompareResult;
-use baton_proto::etcdserverpb::{Compare, TxnRequest};
+use baton_proto::etcdserverpb::TxnRequest;
 
-use super::entry::{Entry, exists};
+use super::entry::Entry;
 use super::reader::{Read, Reader, read_each};
+use crate::job_queue::finish::Successor;
 use crate::job_queue::{Dir, Keys, discard};
-use crate::txn::{delete, if_created, over, put, when};
+use crate::txn::{delete, put, when};
 
 /// Approximate maximum size of the keys and metadata that one transaction handles.
 const BATCH_BYTES: usize = 256 << 10;
@@ -46,7 +46,7 @@ pub(super) async fn removals<R: Reader>(
         if let Some(group) = headed_group(entry)
             && let Some([members]) = groups.next()
         {
-            leave_group(&mut txn, keys, group, &entry.id, members);
+            leave_group(&mut txn, keys, group, &entry.id, &members);
         }
         txn
     };
@@ -82,22 +82,12 @@ fn removal(keys: &Keys, entry: &Entry) -> TxnRequest {
 }
 
 /// Adds the removal of a group's head, given the group's two oldest members.
-fn leave_group(txn: &mut TxnRequest, keys: &Keys, group: &str, id: &str, members: Read) {
-    let own = keys.member(group, id);
-    txn.success.push(delete(&own));
-    let next = members.range.kvs.into_iter().find(|pair| pair.key != own);
-    match next.and_then(|pair| Entry::parse(keys, pair)) {
-        Some(next) => {
-            txn.compare.push(exists(&next.pair));
-            let item = keys.key(Dir::Item, &next.id);
-            txn.success.push(put(&item, next.pair.value, 0));
-        }
-        None => {
-            let all = keys.members(group, 0);
-            txn.compare.push(Compare {
-                result: CompareResult::Less.into(),
-                ..over(if_created(&all.key, members.revision + 1), all.range_end)
-            });
-        }
+fn leave_group(txn: &mut TxnRequest, keys: &Keys, group: &str, id: &str, members: &Read) {
+    let successor = Successor::of(keys, group, id, &members.range.kvs, members.revision);
+    txn.compare.push(successor.unchanged);
+    txn.success.push(delete(&keys.member(group, id)));
+    if let Some((id, member)) = successor.next {
+        txn.success
+            .push(put(&keys.key(Dir::Item, &id), member.value, 0));
     }
 }
