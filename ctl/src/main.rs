@@ -10,6 +10,7 @@ mod error;
 mod flags;
 mod go;
 mod help;
+mod lines;
 mod outage;
 mod output;
 mod platform;

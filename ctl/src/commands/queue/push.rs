@@ -8,11 +8,11 @@ use std::time::Duration;
 use baton_recipes::{Error, NewJob, Pushed, Queue as Jobs};
 use clap::Args;
 
-use crate::commands::input;
 use crate::commands::session::with_session;
 use crate::commands::timeout::seconds;
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Failure, INVALID_INPUT, Result};
+use crate::lines::lines;
 use crate::output;
 
 /// Enqueue a job and print its ID
@@ -56,7 +56,7 @@ impl Push {
             }
         };
         let jobs = match self.lines {
-            true => input::lines(job)?,
+            true => lines(job).map_err(|why| Failure::new(INVALID_INPUT, why))?,
             false => vec![job],
         };
         let jobs: Vec<NewJob> = jobs.into_iter().map(|job| self.new_job(&job)).collect();
