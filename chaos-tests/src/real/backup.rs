@@ -13,10 +13,9 @@ use pb::maintenance_client::MaintenanceClient;
 use tempfile::NamedTempFile;
 
 use super::node::Node;
-use crate::client::Dial;
+use crate::client::{Dial, ROOT};
 use crate::history::{Answer, MemberEvent, Operation, Outcome, Record, Recorder};
 use crate::model::FIRST_REVISION;
-use crate::workload::auth::ROOT;
 
 /// Workload name in histories.
 const BACKUP: &str = "backup";

@@ -26,9 +26,8 @@ use super::clock::Clock;
 use super::disk::Disk;
 use super::host::program;
 use super::wait::until;
-use crate::client::{Dial, NO_RESPONSE};
+use crate::client::{Dial, NO_RESPONSE, ROOT};
 use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, Usage};
-use crate::workload::auth::ROOT;
 
 /// Timeout for a status request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);

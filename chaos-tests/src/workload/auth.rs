@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 
 use super::kv_ops::prefix_end;
-pub use crate::client::{ROOT, password_of};
+use crate::client::password_of;
 use crate::history::Request;
 
 /// A request that adds a user.

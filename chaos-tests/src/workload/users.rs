@@ -8,12 +8,12 @@ use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::auth::{ROOT, grant_permission, grant_role, keys, role, user};
+use super::auth::{grant_permission, grant_role, keys, role, user};
 use super::{
     Context, append, barrier, election, lease, lock, overload, queue, recipes, register, roles,
     watch,
 };
-use crate::client::{Client, Users};
+use crate::client::{Client, ROOT, Users};
 use crate::history::{Outcome, Request};
 
 /// Workload name of the set-up calls.

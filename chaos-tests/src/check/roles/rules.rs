@@ -14,8 +14,8 @@ use baton_proto::authpb::permission::Type;
 
 use super::needs::{Access, Need, Span};
 use crate::check::known_revisions::KnownRevisions;
+use crate::client::ROOT;
 use crate::history::{Nanos, Operation, Outcome, Request};
-use crate::workload::auth::ROOT;
 
 /// The error for a role that does not exist.
 const NO_ROLE: &str = "role name not found";

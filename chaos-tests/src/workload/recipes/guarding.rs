@@ -14,9 +14,9 @@ use tonic::{Code, Request, Status};
 
 use super::rpc::Baton;
 use super::{Actor, Done, Incarnation, RETRY_DELAY};
-use crate::client::{Connection, NO_RESPONSE};
+use crate::client::{Connection, NO_RESPONSE, ROOT};
 use crate::history::{Nanos, RecipeEvent, Share};
-use crate::workload::{Context, auth, kv_ops};
+use crate::workload::{Context, kv_ops};
 
 /// Prefix of the guarded keys.
 pub const GUARDED: &str = "recipes/guarded/";
@@ -28,7 +28,7 @@ const LATE_US: RangeInclusive<u64> = 0..=20_000;
 
 /// Installs the write guard. Some servers do not support it.
 pub async fn guard(context: &Context) -> bool {
-    let root = context.dial.user(auth::ROOT);
+    let root = context.dial.user(ROOT);
     for member in (1..=context.members).cycle() {
         let mut baton = Baton::new(context.dial.channel(member, root));
         let added = baton.add_guard(AddGuardRequest {

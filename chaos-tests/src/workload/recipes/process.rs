@@ -8,9 +8,9 @@ use tokio::sync::watch;
 
 use super::RECIPES;
 use super::rpc::Baton;
-use crate::client::{Connection, Dial, Stream, Users};
+use crate::client::{Connection, Dial, Stream, Users, password_of};
 use crate::history::Member;
-use crate::workload::{Context, auth};
+use crate::workload::Context;
 
 /// Buffer size for each direction of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -42,7 +42,7 @@ impl Process {
         let options = Options {
             credentials: has_password.then(|| Credentials {
                 user: user.to_owned(),
-                password: auth::password_of(user),
+                password: password_of(user),
             }),
             ..Options::default()
         };
