@@ -34,9 +34,15 @@ struct Servers {
     links: TempDir,
 }
 
-/// Returns etcd's tool for restoring a backup, which was `etcdctl` before etcd 3.5.
-fn restore_tool() -> PathBuf {
-    find("etcdutl").unwrap_or_else(|| tool("etcdctl"))
+/// Returns the command that restores `backup` for `member` with etcd's tool, which was `etcdctl` before etcd 3.5.
+fn restore_command(member: &Member, backup: &str) -> tokio::process::Command {
+    let mut flags = member.arguments();
+    flags.retain(|flag| !flag.contains("listen") && !flag.contains("client"));
+    flags.retain(|flag| !flag.contains("cluster-state"));
+    let program = find("etcdutl").unwrap_or_else(|| tool("etcdctl"));
+    let mut command = tokio::process::Command::new(program);
+    command.args(["snapshot", "restore", backup]).args(flags);
+    command
 }
 
 impl Servers {
@@ -553,7 +559,6 @@ async fn added_and_updated_members_and_learners_keep_their_ids_and_roles() {
 #[ignore = "needs etcdctl"]
 async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quorum() {
     let source = start_cluster(&baton(), 1).await;
-    let restore = restore_tool();
     let etcdctl = Etcdctl::installed(&source.urls());
     let revision = source.members[0].client().put("k", "v").await.unwrap();
     let backup = source.directory().join("backup.db").display().to_string();
@@ -562,11 +567,7 @@ async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quo
 
     let mut cluster = Cluster::new(&baton(), 3).expect("a cluster");
     for member in &cluster.members {
-        let mut flags = member.arguments();
-        flags.retain(|flag| !flag.contains("listen") && !flag.contains("client"));
-        flags.retain(|flag| !flag.contains("cluster-state"));
-        let mut command = tokio::process::Command::new(&restore);
-        command.args(["snapshot", "restore", &backup]).args(flags);
+        let mut command = restore_command(member, &backup);
         let output = command.output().await.expect("the tool runs");
         assert!(output.status.success(), "{output:?}");
     }
@@ -592,7 +593,6 @@ async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quo
 async fn a_backup_that_etcd_restored_next_to_batons_data_is_not_ignored() {
     let mut cluster = start_cluster(&baton(), 1).await;
     let etcdctl = Etcdctl::installed(&cluster.urls());
-    let restore = restore_tool();
     let backup = cluster.directory().join("backup.db").display().to_string();
     let saved = etcdctl.run(&["snapshot", "save", &backup]).await;
     saved.expect("a backup");
@@ -602,11 +602,7 @@ async fn a_backup_that_etcd_restored_next_to_batons_data_is_not_ignored() {
     // The second round restores over an import of the same backup.
     for _ in 0..2 {
         member.terminate().await.expect("a clean stop");
-        let mut flags = member.arguments();
-        flags.retain(|flag| !flag.contains("listen") && !flag.contains("client"));
-        flags.retain(|flag| !flag.contains("cluster-state"));
-        let mut command = tokio::process::Command::new(&restore);
-        command.args(["snapshot", "restore", &backup]).args(flags);
+        let mut command = restore_command(member, &backup);
         let output = command.arg("--data-dir").arg(&restored).output().await;
         assert!(output.expect("the tool runs").status.success());
         let move_parts = |from: &Path, to: &Path| {
