@@ -68,6 +68,6 @@ impl Labels {
     }
 }
 
-fn is_denied(error: &baton_client::Error) -> bool {
+pub(crate) fn is_denied(error: &baton_client::Error) -> bool {
     error.refusal().is_some_and(Refusal::is_permission_denied)
 }

@@ -77,6 +77,7 @@ mod semaphore;
 mod service;
 mod session;
 mod shards;
+mod status;
 mod task;
 mod timer;
 mod transactions;
@@ -121,4 +122,5 @@ pub use shards::{
     OwnershipState, Shard, ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardRouter,
     ShardWorker, ShardWorkerInfo, shard_of,
 };
+pub use status::{LockEntry, LockStatus};
 pub use transactions::{Transaction, Transactions};

@@ -9,9 +9,8 @@ use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
 
 use crate::hold::{Hold, Kind, nesting};
-use crate::labels::Labels;
-use crate::response::{reads, revision};
-use crate::{Acquire, Error, Grant, LossReason, Name, Session, SessionId, Token};
+use crate::response::revision;
+use crate::{Acquire, Error, Grant, LockStatus, LossReason, Name, Session, SessionId, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
@@ -215,7 +214,8 @@ pub struct Waiter {
 impl Waiter {
     /// Whether this is a [reader](crate::RwLock::read).
     pub fn is_reader(&self) -> bool {
-        self.session.is_some() && lock::has_reader_suffix(&self.key)
+        let (directory, _) = self.key.rsplit_once('/').unwrap_or_default();
+        self.session.is_some() && lock::read_lock_of(directory).is_some()
     }
 
     /// # Errors
@@ -235,12 +235,12 @@ impl Waiter {
     }
 }
 
-/// The holder and the waiters of a lock.
+/// The wait queue of a lock. [`LockStatus`] also counts holders and waiters, and includes candidates with a priority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockInfo {
     /// The holder; `None` if the lock is free.
     pub holder: Option<Waiter>,
-    /// The waiters in order: the first one is next.
+    /// The rest of the queue, in order. It begins with any further readers that [hold](Self::holders) the lock.
     pub waiters: Vec<Waiter>,
     /// Revision of the read.
     pub revision: i64,
@@ -297,22 +297,12 @@ impl LockInfo {
     /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no response.
     pub async fn read(client: &Client, name: &Name) -> Result<Self, Error> {
         name.check()?;
-        use baton_client::pb::range_request::{SortOrder, SortTarget};
-        let queue = Get::prefix(name.prefix()).sort(SortTarget::Create, SortOrder::Ascend);
-        let (response, labels) = Labels::read_with(client, Txn::new().then(queue)).await?;
-        let revision = revision(response.header.as_ref());
-        let mut queue = reads(response).next().unwrap_or_default();
-        lock::remove_standby_readers(&mut queue, |key| lock::is_reader(name.as_str(), key));
-        let mut waiters = queue.into_iter().map(|found| {
-            let label = labels.label(found.lease);
-            let mut waiter = Waiter::of(name, found)?;
-            waiter.label = label;
-            Ok::<_, Error>(waiter)
-        });
+        let status = LockStatus::read_keys(client, name, None).await?;
+        let mut queue = status.entries.into_iter().map(|entry| entry.waiter);
         Ok(Self {
-            holder: waiters.next().transpose()?,
-            waiters: waiters.collect::<Result<_, _>>()?,
-            revision,
+            holder: queue.next(),
+            waiters: queue.collect(),
+            revision: status.revision,
         })
     }
 }

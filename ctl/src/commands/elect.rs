@@ -8,15 +8,14 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hand_over_request::To;
 use baton_recipes::{
-    Candidate, Election, Error, LeaderEvent, Leadership, Session, SessionId, Token, Waiter,
+    Election, Error, LeaderEvent, Leadership, LockStatus, Session, SessionId, Token,
 };
-use bytes::Bytes;
 use clap::Args;
 use futures_util::StreamExt;
 
-use super::hold::blockers::describe_waiter;
+use super::hold::blockers::{describe_waiter, session_of};
 use super::hold::{HAND_OVER, Holding, Wording};
-use super::session::{Options, TEMPORARY_TTL, close, with_session};
+use super::session::{Options, TEMPORARY_TTL, close};
 use super::timeout::within;
 use super::{stray, text};
 use crate::context::Context;
@@ -358,61 +357,23 @@ async fn force(context: &Context, name: &str, token: Token, to: SessionId) -> Re
 /// Interval between checks that the successor is still a candidate.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The leader or a candidate.
-struct Row {
-    /// `None` for a candidate without a priority.
-    priority: Option<u16>,
-    session: String,
-    label: String,
-    value: Bytes,
-}
-
-impl From<Waiter> for Row {
-    fn from(waiter: Waiter) -> Self {
-        Self {
-            priority: None,
-            session: waiter
-                .session
-                .map_or_else(|| "-".to_owned(), |session| session.to_string()),
-            label: waiter.label,
-            value: waiter.value,
-        }
-    }
-}
-
-impl From<Candidate> for Row {
-    fn from(candidate: Candidate) -> Self {
-        Self {
-            priority: Some(candidate.priority),
-            session: candidate.session.to_string(),
-            label: candidate.label,
-            value: candidate.value,
-        }
-    }
-}
-
 async fn candidates(context: &Context, name: &str) -> Result<()> {
-    let rows = with_session(context, async |session| {
-        let election = session.election(name);
-        let line = election.candidates().await?.into_iter().map(Row::from);
-        let others = election.successors().await?.into_iter().map(Row::from);
-        let first = usize::from(line.len() == 0);
-        Ok((first..).zip(line.chain(others)).collect::<Vec<_>>())
-    });
-    let rows = rows.await?;
+    let rows = LockStatus::read(&context.client, &name.into())
+        .await?
+        .entries;
     if context.output.is_json() {
         return json_line(|json| {
             json.object(|json| {
                 json.field("name").text(name);
-                json.field("candidates").array(&rows, |json, (place, row)| {
+                json.field("candidates").array(&rows, |json, row| {
                     json.object(|json| {
-                        json.field("place").plain(place);
+                        json.field("place").plain(row.position);
                         if let Some(priority) = row.priority {
                             json.field("priority").plain(priority);
                         }
-                        json.field("session").text(&row.session);
-                        json.text("label", &row.label);
-                        json.bytes("value", &row.value);
+                        json.field("session").text(&session_of(&row.waiter));
+                        json.text("label", &row.waiter.label);
+                        json.bytes("value", &row.waiter.value);
                     });
                 });
             });
@@ -428,17 +389,17 @@ async fn candidates(context: &Context, name: &str) -> Result<()> {
         Column::Text("WHO"),
         Column::Text("VALUE"),
     ];
-    let cells = rows.into_iter().map(|(place, row)| {
+    let cells = rows.into_iter().map(|row| {
         vec![
-            match place {
+            match row.position {
                 0 => "leads".to_owned(),
                 place => format!("waits {place}"),
             },
             row.priority
                 .map_or_else(|| "-".to_owned(), |priority| priority.to_string()),
-            row.session,
-            row.label,
-            String::from_utf8_lossy(&row.value).into_owned(),
+            session_of(&row.waiter),
+            row.waiter.label,
+            String::from_utf8_lossy(&row.waiter.value).into_owned(),
         ]
     });
     table_or_columns(&context.output, &columns, cells.collect())

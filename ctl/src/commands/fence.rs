@@ -2,7 +2,7 @@
 
 use baton_client::{Compare, Op, Txn};
 use baton_proto::etcdserverpb as pb;
-use baton_recipes::Name;
+use baton_recipes::{Name, SessionId};
 use baton_recipes_core::wait_queue::lock;
 use clap::Args;
 use pb::response_op::Response;
@@ -87,11 +87,8 @@ pub async fn fenced(
     let txn = held.into_iter().fold(Txn::new(), Txn::when).then(op);
     for key in &keys {
         // Any key can be a fence, but only a lock's key has a queue to protect.
-        let own = String::from_utf8_lossy(key);
-        if let Some((name, session)) = own.rsplit_once('/')
-            && let Ok(session) = session.parse()
-        {
-            Name::from(lock::of_directory(name)).check_writes(session, &txn)?;
+        if let Some((name, lease)) = lock::split_key(key) {
+            Name::from(name).check_writes(SessionId::from_lease(lease), &txn)?;
         }
     }
     let mut txn_response = context.client.txn(txn).await?;

@@ -1,25 +1,20 @@
 //! `batonctl lock`: runs a command under a lock, and lists, shows and force-releases locks.
 
-use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use baton_client::Get;
 use baton_proto::v1 as pb;
 use baton_proto::v1::ask_to_release_request::Of;
 use baton_proto::v1::baton_client::BatonClient;
-use baton_recipes::{LockInfo, Token, Waiter};
-use baton_recipes_core::RESERVED;
-use baton_recipes_core::txn::prefix_end;
+use baton_recipes::{LockEntry, LockInfo, LockStatus, Token, Waiter};
 use clap::{Args, Subcommand};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 
-use super::hold::blockers::describe_waiter;
+use super::hold::blockers::{and_more, describe_waiter, session_of};
 use super::hold::nesting::Wanted;
 use super::hold::{Holding, Wording};
 use super::session::Options;
-use super::stray::{self, name_of};
-use super::text;
+use super::{stray, text};
 use crate::arguments::name_and_command;
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -317,19 +312,15 @@ fn left(waiter: &Waiter, ttl: i64) -> String {
 }
 
 async fn show(context: &Context, name: &str) -> Result<()> {
-    let info = LockInfo::read(&context.client, &name.into()).await?;
-    let holders = info.holders().count();
+    let status = LockStatus::read(&context.client, &name.into()).await?;
     let mut rows = Vec::new();
-    for (place, waiter) in info.holder.iter().chain(&info.waiters).enumerate() {
-        rows.push(Row {
-            // All leading readers are holders, at position 0.
-            place: (place + 1).saturating_sub(holders),
-            ttl: time_left(context, waiter).await,
-            waiter: waiter.clone(),
-        });
+    for entry in status.entries {
+        let ttl = time_left(context, &entry.waiter).await;
+        rows.push(Row { entry, ttl });
     }
-    if let Some(stray) = rows.iter().find(|row| row.waiter.session.is_none()) {
-        let about = stray::about(context, name, &stray.waiter).await;
+    let mut waiters = rows.iter().map(|row| &row.entry.waiter);
+    if let Some(stray) = waiters.find(|waiter| waiter.session.is_none()) {
+        let about = stray::about(context, name, stray).await;
         print_stderr(format_args!("batonctl: {about}"));
     }
     if context.output.is_json() {
@@ -359,29 +350,26 @@ async fn show(context: &Context, name: &str) -> Result<()> {
 
 /// A holder or waiter in the output of `lock show`.
 struct Row {
-    place: usize,
+    entry: LockEntry,
     ttl: i64,
-    waiter: Waiter,
 }
 
 impl Row {
     fn place(&self) -> String {
-        match self.place {
-            _ if self.waiter.session.is_none() => "blocks".to_owned(),
-            0 if self.waiter.is_reader() => "reads".to_owned(),
+        match self.entry.position {
+            _ if self.entry.waiter.session.is_none() => "blocks".to_owned(),
+            0 if self.entry.is_reader => "reads".to_owned(),
             0 => "holds".to_owned(),
             place => format!("waits {place}"),
         }
     }
 
     fn cells(&self) -> Vec<String> {
-        let waiter = &self.waiter;
+        let waiter = &self.entry.waiter;
         vec![
             self.place(),
             waiter.token.to_string(),
-            waiter
-                .session
-                .map_or_else(|| "-".to_owned(), |session| session.to_string()),
+            session_of(waiter),
             left(waiter, self.ttl),
             match waiter.session {
                 Some(_) => waiter.label.clone(),
@@ -392,8 +380,8 @@ impl Row {
     }
 
     fn json(&self, json: &mut output::Object<'_>) {
-        let waiter = &self.waiter;
-        json.field("place").plain(self.place);
+        let waiter = &self.entry.waiter;
+        json.field("place").plain(self.entry.position);
         json.field("token").plain(waiter.token);
         json.field("key").text(&waiter.key);
         match waiter.session {
@@ -403,56 +391,48 @@ impl Row {
         json.field("ttl").plain(self.ttl);
         json.text("label", &waiter.label);
         json.bytes("value", &waiter.value);
+        if let Some(priority) = self.entry.priority {
+            json.field("priority").plain(priority);
+        }
     }
 }
 
-/// Returns the names of the locks and elections that have a key under `prefix`.
-async fn names_under(context: &Context, prefix: &str) -> Result<BTreeSet<String>> {
-    let mut names = BTreeSet::new();
-    let whole = Get::prefix(prefix).request;
-    let (mut from, end) = (whole.key, whole.range_end);
-    // The pages do not pin a revision, because the server would have to count the remaining keys one by one for each.
-    loop {
-        let page = Get::range(&from, &end).limit(PAGE);
-        let found = context.client.get(page).await?;
-        names.extend(found.kvs.iter().filter_map(name_of).map(str::to_owned));
-        let Some(last) = found.kvs.last().filter(|_| found.more) else {
-            return Ok(names);
-        };
-        // Jobs and other recipes' keys are reserved, and no lock is among them.
-        from = match last.key.starts_with(RESERVED.as_bytes()) {
-            true if prefix.starts_with(RESERVED) => return Ok(names),
-            true => prefix_end(RESERVED.as_bytes()),
-            false => [&last.key[..], b"\0"].concat().into(),
-        };
-    }
+/// Returns the oldest holder or the foreign key in its place, or `None` for an election that has only candidates.
+fn first_holder(lock: &LockStatus) -> Option<&Waiter> {
+    let first = lock.entries.first().filter(|entry| entry.position == 0);
+    first.map(|entry| &entry.waiter)
 }
 
 async fn list(context: &Context, prefix: &str) -> Result<()> {
-    let read = |name: String| async move {
-        let info = LockInfo::read(&context.client, &name.as_str().into()).await?;
-        let Some(holder) = info.holder else {
-            return Ok::<_, Failure>(None);
+    let with_ttl = |lock: LockStatus| async move {
+        let ttl = match first_holder(&lock) {
+            Some(holder) => time_left(context, holder).await,
+            None => 0,
         };
-        let ttl = time_left(context, &holder).await;
-        Ok(Some((name, holder, ttl, info.waiters.len())))
+        (lock, ttl)
     };
-    let reads = stream::iter(names_under(context, prefix).await?).map(read);
-    let rows: Vec<_> = reads.buffered(CONCURRENT_READS).try_collect().await?;
-    let rows: Vec<_> = rows.into_iter().flatten().collect();
+    let locks = stream::iter(LockStatus::list(&context.client, prefix).await?);
+    let rows: Vec<_> = locks
+        .map(with_ttl)
+        .buffered(CONCURRENT_READS)
+        .collect()
+        .await;
     if context.output.is_json() {
         return json_line(|json| {
-            json.array(&rows, |json, (name, holder, ttl, waiting)| {
+            json.array(&rows, |json, (lock, ttl)| {
+                let holder = first_holder(lock);
                 json.object(|json| {
-                    json.field("name").text(name);
-                    json.field("token").plain(holder.token);
-                    json.field("key").text(&holder.key);
-                    if holder.session.is_none() {
+                    json.field("name").text(lock.name.as_str());
+                    json.field("token")
+                        .plain(holder.map_or(0, |it| it.token.get()));
+                    json.field("key").text(holder.map_or("", |it| &it.key));
+                    if holder.is_some_and(|it| it.session.is_none()) {
                         json.field("stray").plain(true);
                     }
                     json.field("ttl").plain(ttl);
-                    json.text("label", &holder.label);
-                    json.field("waiting").plain(waiting);
+                    json.text("label", holder.map_or("", |it| &it.label));
+                    json.field("waiting").plain(lock.waiters);
+                    json.field("holders").plain(lock.holders);
                 });
             });
         });
@@ -467,22 +447,25 @@ async fn list(context: &Context, prefix: &str) -> Result<()> {
         Column::Number("WAITING"),
         Column::Text("HELD BY"),
     ];
-    let cells = rows
-        .iter()
-        .map(|(name, holder, ttl, waiting)| {
-            vec![
-                name.clone(),
+    let cells = rows.iter().map(|(lock, ttl)| {
+        let [token, ttl, who] = match first_holder(lock) {
+            Some(holder) => [
                 holder.token.to_string(),
                 left(holder, *ttl),
-                waiting.to_string(),
-                describe_waiter(holder),
-            ]
-        })
-        .collect();
-    table_or_columns(&context.output, &columns, cells)
+                format!("{}{}", describe_waiter(holder), and_more(lock.holders)),
+            ],
+            None => ["-"; 3].map(str::to_owned),
+        };
+        vec![
+            lock.name.to_string(),
+            token,
+            ttl,
+            lock.waiters.to_string(),
+            who,
+        ]
+    });
+    table_or_columns(&context.output, &columns, cells.collect())
 }
 
-/// Number of keys per range request.
-const PAGE: i64 = 1000;
-/// Maximum number of locks that `lock list` reads concurrently.
+/// Maximum number of leases that `lock list` reads concurrently.
 const CONCURRENT_READS: usize = 16;

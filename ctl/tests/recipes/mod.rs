@@ -7,6 +7,7 @@ mod debug_bundle;
 mod discovery;
 mod input;
 mod inspect;
+mod lock_status;
 mod monitoring;
 mod nested;
 mod queue_work;

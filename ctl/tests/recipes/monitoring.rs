@@ -62,7 +62,7 @@ async fn get(address: &str, path: &str) -> Result<String, String> {
     }
 }
 
-async fn page(member: &Member) -> String {
+pub(super) async fn page(member: &Member) -> String {
     get(&member.address(), "/metrics").await.expect("metrics")
 }
 

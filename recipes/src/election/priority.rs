@@ -2,7 +2,7 @@
 
 use baton_client::pb::range_request::{SortOrder, SortTarget};
 use baton_client::{Compare, Get, Txn, Watch, WatchError};
-use baton_recipes_core::wait_queue::{election, keys};
+use baton_recipes_core::wait_queue::{election, keys, status};
 use bytes::Bytes;
 
 use super::{Election, Leadership};
@@ -140,23 +140,16 @@ impl Election {
     /// As [`leader`](Self::leader).
     pub async fn successors(&self) -> Result<Vec<Candidate>, Error> {
         self.name().check()?;
-        let all = get_candidates(self.name.as_str());
-        let txn = Txn::new().then(all.sort(SortTarget::Create, SortOrder::Ascend));
+        let txn = Txn::new().then(get_candidates(self.name.as_str()));
         let (response, labels) = Labels::read_with(self.session.client(), txn).await?;
-        let waiting = reads(response).next().unwrap_or_default();
-        let mut found: Vec<Candidate> = waiting
-            .into_iter()
-            .filter_map(|pair| {
-                Some(Candidate {
-                    session: SessionId::from_lease(pair.lease),
-                    priority: election::priority_of(&pair.key)?,
-                    value: pair.value.clone(),
-                    label: labels.label(pair.lease),
-                })
-            })
-            .collect();
-        found.sort_by_key(|candidate| candidate.priority);
-        Ok(found)
+        let waiting = status::succession(reads(response).next().unwrap_or_default());
+        let waiting = waiting.into_iter().map(|(priority, pair)| Candidate {
+            session: SessionId::from_lease(pair.lease),
+            priority,
+            label: labels.label(pair.lease),
+            value: pair.value,
+        });
+        Ok(waiting.collect())
     }
 }
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::time::Duration;
 
-use baton_client::mvccpb::KeyValue;
 use baton_client::pb::compare::CompareResult;
 use baton_client::pb::range_request::{SortOrder, SortTarget};
 use baton_client::{Compare, Get, Put, Txn, prefix_end};
 use baton_recipes_core::wait_queue::keys;
 use baton_recipes_core::wait_queue::semaphore::{self, client_permits_of, limit_key};
+use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use tokio::sync::OnceCell;
 
 use crate::hold::{Hold, Kind, limit_of};
@@ -146,8 +146,9 @@ impl Semaphore {
         let mut next = || reads.next().unwrap_or_default();
         let (limit, queue) = (next(), next());
         let limit = limit.first().map_or(Ok(self.limit), limit_of)?;
-        let holders = semaphore::holder_count(&queue, limit, client_permits_of);
-        let mut queue = queue.into_iter().map(|pair| PermitInfo::of(pair, &labels));
+        let status = Status::of_semaphore(semaphore.to_owned(), limit, queue);
+        let holders = status.front().count();
+        let mut queue = status.queue().map(|entry| PermitInfo::of(entry, &labels));
         Ok(SemaphoreInfo {
             limit,
             holders: queue.by_ref().take(holders).collect::<Result<_, _>>()?,
@@ -186,12 +187,13 @@ pub struct PermitInfo {
 }
 
 impl PermitInfo {
-    fn of(pair: KeyValue, labels: &Labels) -> Result<Self, Error> {
+    fn of(entry: StatusEntry<'_>, labels: &Labels) -> Result<Self, Error> {
+        let pair = entry.pair;
         let token = Token::from_revision(pair.create_revision).ok_or_else(|| {
             baton_client::Error::Malformed("a permit has no create revision".to_owned())
         })?;
         Ok(Self {
-            permits: client_permits_of(&pair.key),
+            permits: entry.permits(),
             token,
             session: SessionId::from_lease(pair.lease),
             label: labels.label(pair.lease),

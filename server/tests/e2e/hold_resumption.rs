@@ -7,7 +7,7 @@ use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::lost::Code as Loss;
 use baton_proto::v1::{
     AcknowledgeJobRequest, FailJobRequest, HandOverRequest, Held, HoldRequest, HoldResponse,
-    Instance, LineRequest, ListGroupRequest, ReturnJobRequest, hand_over_request, line_request,
+    Instance, ListGroupRequest, ReturnJobRequest, hand_over_request,
 };
 use baton_test_cluster::client::Client;
 use bytes::Bytes;
@@ -90,14 +90,6 @@ async fn delete(client: &Client, key: Bytes) {
         ..DeleteRangeRequest::default()
     };
     client.kv().delete_range(request).await.expect("delete");
-}
-
-async fn candidates(client: &Client, election: &str) -> usize {
-    let of = Some(line_request::Of::Election(election.to_owned()));
-    let line = BatonClient::new(client.channel())
-        .line(LineRequest { of })
-        .await;
-    line.expect("a wait queue").into_inner().candidates.len()
 }
 
 #[tokio::test]
@@ -256,10 +248,7 @@ async fn a_candidate_resumes_a_handover_that_happened_while_its_member_was_down(
     let token = handed.expect("a handover").into_inner().fencing_token;
     let mut call = Call::of(client, resume).await;
     assert_eq!(call.held().await.fencing_token, token);
-    until("no candidate is left", async || {
-        candidates(client, "main").await == 0
-    })
-    .await;
+    until_queue_len(client, "baton.recipes/candidates/main", 0).await;
 }
 
 #[tokio::test]

@@ -39,10 +39,7 @@ impl Holding<'_> {
                 label if label.is_empty() => format!("session {}", holder.session),
                 label => label,
             };
-            let others = match queue.holders.len() {
-                1 => String::new(),
-                count => format!(" and {} more", count - 1),
-            };
+            let others = and_more(queue.holders.len());
             let text = format!(
                 ": {taken} of {} permits are held by {who}{others}",
                 queue.limit
@@ -55,20 +52,20 @@ impl Holding<'_> {
         let queue = LockInfo::read(&self.context.client, &self.name.into()).await;
         let queue = queue.ok()?;
         let ahead: Vec<&Waiter> = queue.in_front_of(self.session.id()).collect();
-        let [holder, between @ ..] = &ahead[..] else {
-            return None;
-        };
+        let holder = ahead.first()?;
         let mut parts = Vec::new();
         if holder.session.is_some() {
-            let between = match between.len() {
+            let holders = queue.holders().count().min(ahead.len());
+            let between = match ahead.len() - holders {
                 0 => String::new(),
                 1 => ", 1 other waiter ahead".to_owned(),
                 count => format!(", {count} other waiters ahead"),
             };
             parts.push(format!(
-                "held by {} (token {}){between}",
+                "held by {} (token {}){}{between}",
                 describe_waiter(holder),
-                holder.token
+                holder.token,
+                and_more(holders)
             ));
         }
         let stray = ahead.iter().find(|waiter| waiter.session.is_none());
@@ -82,6 +79,14 @@ impl Holding<'_> {
     }
 }
 
+/// Returns the text that follows the first of this many holders.
+pub fn and_more(holders: usize) -> String {
+    match holders {
+        0 | 1 => String::new(),
+        count => format!(" and {} more", count - 1),
+    }
+}
+
 /// Describes a holder or waiter.
 pub fn describe_waiter(waiter: &Waiter) -> String {
     match (on_one_line(&waiter.label), waiter.session) {
@@ -90,4 +95,10 @@ pub fn describe_waiter(waiter: &Waiter) -> String {
         (label, Some(session)) if label.is_empty() => format!("session {session}"),
         (label, Some(_)) => label,
     }
+}
+
+/// Formats the session of a holder or waiter, or `-` for a foreign key.
+pub fn session_of(waiter: &Waiter) -> String {
+    let session = waiter.session;
+    session.map_or_else(|| "-".to_owned(), |session| session.to_string())
 }

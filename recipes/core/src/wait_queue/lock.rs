@@ -16,12 +16,10 @@
 //! A multi-lock creates its keys in one transaction. Two multi-locks therefore have the same order in every queue that they
 //! share, and cannot deadlock.
 
-use std::collections::BTreeSet;
-
-use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
-use super::keys::{self, Range, split_last};
+use super::keys::{self, Range};
+use crate::RESERVED;
 use crate::name::{READERS, WRITERS};
 
 /// Maximum number of locks in a multi-lock. etcd allows 128 operations in a transaction, and each lock needs two.
@@ -70,6 +68,20 @@ pub fn of_directory(directory: &str) -> &str {
     numbered.unwrap_or(directory)
 }
 
+/// Splits a waiter's key into the name of its lock and the lease that it is named after, in any hexadecimal spelling.
+pub fn split_key(key: &[u8]) -> Option<(&str, i64)> {
+    let (directory, lease) = str::from_utf8(key).ok()?.rsplit_once('/')?;
+    let lease = i64::from_str_radix(lease, 16).ok()?;
+    Some((of_directory(directory), lease))
+}
+
+/// Returns the lock or election that `key`, which is attached to `lease`, holds or waits for. Ignores reserved keys.
+pub fn of_key(key: &[u8], lease: i64) -> Option<&str> {
+    let (name, named_lease) = split_key(key)?;
+    let is_lock = !name.is_empty() && !key.starts_with(RESERVED.as_bytes());
+    (is_lock && lease != 0 && lease == named_lease).then_some(name)
+}
+
 /// Whether `key`, which is attached to `lease`, is a session's holder or waiter of the lock `name`.
 pub fn is_waiter(name: &[u8], key: &[u8], lease: i64) -> bool {
     let is_numbered = |directory| {
@@ -93,25 +105,11 @@ fn numbered_lock_of<'a>(directory: &'a str, segment: &str) -> Option<&'a str> {
     numbered.strip_suffix(segment)?.strip_suffix('/')
 }
 
-/// Whether `key` has the form of a reader's key of the lock `name`.
+/// Whether `key` is under `<name>/+readers/`, and so outside the [`exclusive_ranges`] for which the readers of `name` wait.
 pub fn is_reader(name: &str, key: &[u8]) -> bool {
-    let directory = split_last(key).and_then(|(directory, _)| str::from_utf8(directory).ok());
-    directory.and_then(read_lock_of) == Some(name)
-}
-
-// The next three functions agree with `is_reader` and `read_lock_of` on the keys that recipes write, unless the lock's name
-// has a segment that starts with `+readers`. They differ on other keys, and clients can observe each of them.
-
-/// Whether `key` starts with `<name>/+readers`. The server uses this when it lists a queue.
-pub fn has_reader_prefix(name: &str, key: &[u8]) -> bool {
-    let below = key.strip_prefix(name.as_bytes());
-    let below = below.and_then(|key| key.strip_prefix(b"/"));
-    below.is_some_and(|key| key.starts_with(READERS.as_bytes()))
-}
-
-/// Whether `key` ends with `+readers/<any>/<any>`. The library uses this where it does not have the lock's name.
-pub fn has_reader_suffix(key: &str) -> bool {
-    key.rsplit('/').nth(2) == Some(READERS)
+    let mut parts = [name, "/", READERS, "/"].into_iter();
+    let rest = parts.try_fold(key, |rest, part| rest.strip_prefix(part.as_bytes()));
+    rest.is_some()
 }
 
 /// Returns a waiter's directory up to its first `/+readers/`, or all of it if there is none.
@@ -122,14 +120,6 @@ pub fn strip_readers(directory: &[u8]) -> &[u8] {
         |part: &[u8]| matches!(part, [b'/', segment @ .., b'/'] if segment == READERS.as_bytes());
     let end = directory.windows(READERS.len() + 2).position(is_readers);
     &directory[..end.unwrap_or(directory.len())]
-}
-
-/// Removes the standby reader keys of writers from a queue, which leaves one key for each waiter.
-pub fn remove_standby_readers(queue: &mut Vec<KeyValue>, is_reader: impl Fn(&[u8]) -> bool) {
-    let waiter = |pair: &KeyValue| (pair.create_revision, pair.lease);
-    let writers = queue.iter().filter(|pair| !is_reader(&pair.key));
-    let writers: BTreeSet<_> = writers.map(waiter).collect();
-    queue.retain(|pair| !is_reader(&pair.key) || !writers.contains(&waiter(pair)));
 }
 
 /// Returns how many waiters at the front of a queue hold the lock: one writer, or all readers before the first writer.
@@ -158,8 +148,6 @@ mod tests {
         let (shared, exclusive) = (reader("a/b", 7, 31), keys::waiter(b"a/b", 31));
         for (key, expected) in [(shared, true), (exclusive, false)] {
             assert_eq!(is_reader("a/b", &key), expected);
-            assert_eq!(has_reader_prefix("a/b", &key), expected);
-            assert_eq!(has_reader_suffix(str::from_utf8(&key).unwrap()), expected);
             let directory = keys::waiter_directory(&key, 31).unwrap();
             assert_eq!(strip_readers(directory), b"a/b");
         }
@@ -182,18 +170,15 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_with_a_standby_reader_key_is_one_waiter() {
-        let pair = |key, create_revision| KeyValue {
-            key,
-            create_revision,
-            lease: 1,
-            ..KeyValue::default()
-        };
-        let waiters = [pair(keys::waiter(b"a", 1), 5), pair(reader("a", 1, 1), 6)];
-        let mut queue = vec![pair(reader("a", 0, 1), 5)];
-        queue.extend(waiters.clone());
-        remove_standby_readers(&mut queue, |key| is_reader("a", key));
-        assert_eq!(queue, waiters);
+    fn only_keys_named_after_their_lease_are_locks() {
+        assert_eq!(of_key(b"a/b/1f", 31), Some("a/b"));
+        assert_eq!(of_key(b"a/-5", -5), Some("a"));
+        assert_eq!(of_key(b"a/+readers/2/1f", 31), Some("a"));
+        assert_eq!(of_key(b"a/+writers/2/1f", 31), Some("a"));
+        assert_eq!(of_key(b"a/1f", 0), None);
+        assert_eq!(of_key(b"a/1f", 30), None);
+        assert_eq!(of_key(b"1f", 31), None);
+        assert_eq!(of_key(b"baton.recipes/sessions/1f", 31), None);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub mod keys;
 pub mod lock;
 mod position;
 pub mod semaphore;
+pub mod status;
 mod target;
 pub mod txn;
 

@@ -108,7 +108,7 @@ pub fn fits(older: impl IntoIterator<Item = u32>, wanted: u32, limit: u32) -> bo
 }
 
 /// Returns how many keys at the front of a queue hold permits. `queue` is ordered by create revision.
-pub fn holder_count(queue: &[KeyValue], limit: u32, permits_of: fn(&[u8]) -> u32) -> usize {
+pub(super) fn holder_count(queue: &[KeyValue], limit: u32) -> usize {
     let mut taken = 0;
     let within_limit = queue.iter().take_while(|pair| {
         taken += u64::from(permits_of(&pair.key));
@@ -249,13 +249,13 @@ mod tests {
         let queue = [pair(2, 7, 1), pair(2, 8, 1), pair(1, 9, 1)];
         let predecessor = queue[1].key.clone();
         assert_eq!(decide(1, &queue[..2]), Decision::Watch(predecessor));
-        assert_eq!(holder_count(&queue, 3, permits_of), 1);
+        assert_eq!(holder_count(&queue, 3), 1);
     }
 
     #[test]
     fn holders_keep_their_permits_when_the_limit_is_lowered() {
         let rewritten = [pair(2, 7, 2), pair(2, 8, 2)];
-        assert_eq!(holder_count(&rewritten, 3, permits_of), 2);
+        assert_eq!(holder_count(&rewritten, 3), 2);
         assert_eq!(decide(1, &rewritten), Decision::WatchAll);
         let older_than_the_limit = [pair(2, 3, 1), pair(2, 4, 1)];
         assert_eq!(decide(1, &older_than_the_limit), Decision::WatchAll);

@@ -7,11 +7,11 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_proto::v1::list_locks_request::Order;
 use baton_recipes_core::txn;
-use baton_recipes_core::wait_queue::election::priority_of;
 use baton_recipes_core::wait_queue::keys;
+use baton_recipes_core::wait_queue::status::StatusEntry;
 use bytes::Bytes;
 
-use super::lock_status::{LockStatus, Usage, WaitQueue};
+use super::lock_status::{LockStatus, Usage, keyed_place, read_status};
 use super::viewer::Viewer;
 use super::{resource, waits};
 use crate::base::clock::millis;
@@ -85,56 +85,46 @@ pub(crate) async fn describe(
     };
     let viewer = Viewer::linearizable(coordinator, caller).await?;
     viewer.authorize(&resource::of_wait_queue(&name))?;
-    let mut queue = WaitQueue::read(viewer.core(), name.clone()).await?;
-    let status = queue.status(coordinator).await?;
-    queue.candidates.retain(|it| viewer.may_read_key(&it.key));
-    let pairs = queue.snapshot.pairs.iter().chain(&queue.candidates);
+    let queue = read_status(viewer.core(), name.clone()).await?;
+    let status = LockStatus::new(coordinator, &queue).await?;
+    let candidates = queue
+        .candidates()
+        .filter(|it| viewer.may_read_key(&it.pair.key));
     let page = Page::new(
-        pairs.enumerate().collect(),
+        queue.queue().chain(candidates).collect(),
         request.most,
-        |(_, pair)| Some(position(pair)) > after,
-        |(_, pair)| {
-            let (class, token) = position(pair);
+        |entry| Some(position(entry)) > after,
+        |entry| {
+            let (class, token) = position(entry);
             format!("{class}:{token}")
         },
     );
-    let place = |&(at, pair): &(usize, &KeyValue)| {
-        let place = match priority_of(&pair.key) {
-            Some(priority) => pb::Place {
-                priority: Some(priority.into()),
-                since_ms: millis(coordinator.wait_queues.since(pair.create_revision)),
-                ..place_of(pair, false)
-            },
-            None => pb::Place {
-                since_ms: millis(queue.snapshot.age(coordinator, at)),
-                ..queue.place(at, pair)
-            },
-        };
-        (pair.key.clone(), place)
+    let with_age = |entry: &StatusEntry<'_>| {
+        let (key, mut place) = keyed_place(*entry);
+        place.since_ms = millis(coordinator.age(&queue, *entry));
+        (key, place)
     };
-    let mut places = complete(&viewer, page.entries.iter().map(place).collect()).await?;
+    let places = page.entries.iter().map(with_age).collect();
+    let mut places = complete(&viewer, places).await?;
     for place in places.iter_mut().filter(|place| place.holds) {
         let request = keys::release_request(&name, place.session);
         let requested_at = viewer.core().state().read().mod_revision(&request);
         place.release_requested = requested_at > Some(place.fencing_token);
     }
-    let waiters: Vec<_> = places
-        .iter()
-        .map(|it| (it.session, it.fencing_token))
-        .collect();
+    let graph = coordinator.waits_around(caller, &places, &name).await?;
     Ok(pb::DescribeLockResponse {
         places,
         next: page.next,
         info: summarize(&viewer, &[&status]).await?.pop(),
-        graph: Some(waits::around(&viewer, &waiters, &name).await?),
+        graph: Some(waits::render(&viewer, graph).await?),
         guards: guards(&viewer, &name),
     })
 }
 
 /// Returns a key's position in a lock's description: the wait queue first, and then the candidates by priority.
-fn position(pair: &KeyValue) -> (u32, i64) {
-    let class = priority_of(&pair.key).map_or(0, |priority| u32::from(priority) + 1);
-    (class, pair.create_revision)
+fn position(entry: &StatusEntry<'_>) -> (u32, i64) {
+    let class = entry.priority.map_or(0, |priority| u32::from(priority) + 1);
+    (class, entry.pair.create_revision)
 }
 
 fn parse_position(cursor: &str) -> Option<(u32, i64)> {

@@ -10,13 +10,14 @@ use baton_recipes_core::txn::prefix_end;
 use baton_recipes_core::wait_queue::keys::{self, SEMAPHORES};
 use baton_state_machine::KeyRange;
 use bytes::Bytes;
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::task::{consume_budget, yield_now};
 use tokio::time::Instant;
 
 use super::directories::classify;
 use super::leased_key::LeasedKey;
-use super::lock_status::{LockStatus, WaitQueue};
+use super::lock_status::{LockStatus, read_status};
 use crate::base::core_thread;
 use crate::coordination::locks::wait_queue::AllWaits;
 use crate::coordination::{Coordinator, job_queue, schedule, shards};
@@ -67,7 +68,10 @@ impl Coordinator {
         // A survey outlives a caller that times out, so that the retry finds it.
         let coordinator = self.clone();
         let survey = async move { coordinator.survey_into(&mut cached).await };
-        let survey = tokio::spawn(core_thread::pausable(survey)).await;
+        // An explicit runtime keeps the survey off the core thread, even for a caller that cannot leave it.
+        let runtime = self.process.as_ref().map(|it| it.background.clone());
+        let runtime = runtime.unwrap_or_else(Handle::current);
+        let survey = runtime.spawn(core_thread::pausable(survey)).await;
         survey.unwrap_or(Err(RpcError::Stopped))
     }
 
@@ -153,11 +157,15 @@ impl Census {
         let core = coordinator.core();
         let (mut locks, mut waiters) = (Vec::new(), Vec::new());
         for name in self.wait_queues {
-            let queue = WaitQueue::read(core, name).await?;
-            let status = queue.status(coordinator).await?;
+            let queue = read_status(core, name).await?;
+            let status = LockStatus::new(coordinator, &queue).await?;
             // A lock may have been released since the census.
             if status.holders + status.waiters > 0 || status.limit > 0 {
-                waiters.extend(queue.waiters().map(|it| (it.lease, it.create_revision)));
+                waiters.extend(
+                    queue
+                        .waiters()
+                        .map(|it| (it.pair.lease, it.pair.create_revision)),
+                );
                 locks.push(status);
             }
             consume_budget().await;

@@ -1,4 +1,4 @@
-//! The GetWaitGraph RPC, and the part of the wait-for graph that a caller may see.
+//! The GetWaitGraph RPC, and the wait-for graph in the responses of the inspection calls.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -9,7 +9,8 @@ use baton_proto::v1 as pb;
 use super::resource;
 use super::viewer::Viewer;
 use crate::coordination::Coordinator;
-use crate::coordination::locks::wait_queue::{Actor, AllWaits, Wait};
+use crate::coordination::locks::status::waits::{Edge, VisibleWaits};
+use crate::coordination::locks::wait_queue::Actor;
 use crate::rpc::error::RpcError;
 
 pub(crate) async fn graph(
@@ -18,25 +19,20 @@ pub(crate) async fn graph(
     _: pb::GetWaitGraphRequest,
 ) -> Result<pb::WaitGraph, RpcError> {
     let viewer = Viewer::linearizable(coordinator, caller).await?;
-    render(&viewer, coordinator.survey().await?.waits.as_ref()).await
+    let survey = coordinator.survey().await?;
+    let waits = survey.waits.as_ref();
+    render(
+        &viewer,
+        waits.map(|it| coordinator.visible_waits(caller, it)),
+    )
+    .await
 }
 
-/// Returns the graph around the `waiters` of the wait queue `name`, each given as its lease and its fencing token.
-pub(super) async fn around(
+/// Converts a graph, which is `None` if it was too large to search. Omits the deadlocks that have no readable edge.
+pub(super) async fn render(
     viewer: &Viewer<'_>,
-    waiters: &[(i64, i64)],
-    name: &str,
+    all: Option<VisibleWaits>,
 ) -> Result<pb::WaitGraph, RpcError> {
-    let around = viewer.coordinator.wait_queues.waits_around(waiters, name);
-    let waits = around.await?.map(|around| AllWaits {
-        waits: around.waits,
-        deadlocks: vec![around.deadlock],
-        is_truncated: false,
-    });
-    render(viewer, waits.as_ref()).await
-}
-
-async fn render(viewer: &Viewer<'_>, all: Option<&AllWaits>) -> Result<pb::WaitGraph, RpcError> {
     let mut graph = pb::WaitGraph::default();
     let Some(all) = all else {
         graph.incomplete = true;
@@ -47,16 +43,14 @@ async fn render(viewer: &Viewer<'_>, all: Option<&AllWaits>) -> Result<pb::WaitG
         viewer,
         labels: BTreeMap::new(),
     };
-    for wait in &all.waits {
-        if viewer.may_read_key(&wait.key) {
-            graph.edges.push(renderer.edge(wait).await?);
-        }
+    for edge in &all.edges {
+        graph.edges.push(renderer.edge(edge).await?);
     }
     for cycle in &all.deadlocks {
-        if cycle.iter().any(|wait| viewer.may_read_key(&wait.key)) {
+        if cycle.iter().any(|edge| edge.is_readable) {
             let mut edges = Vec::with_capacity(cycle.len());
-            for wait in cycle {
-                edges.push(renderer.edge(wait).await?);
+            for edge in cycle {
+                edges.push(renderer.edge(edge).await?);
             }
             graph.deadlocks.push(pb::Deadlock { edges });
         }
@@ -71,8 +65,8 @@ struct Renderer<'a> {
 }
 
 impl Renderer<'_> {
-    async fn edge(&mut self, wait: &Wait) -> Result<pb::WaitEdge, RpcError> {
-        let is_readable = self.viewer.may_read_key(&wait.key);
+    async fn edge(&mut self, edge: &Edge) -> Result<pb::WaitEdge, RpcError> {
+        let (wait, is_readable) = (&edge.wait, edge.is_readable);
         let token = self.viewer.core().state().read().create_revision(&wait.key);
         Ok(pb::WaitEdge {
             waiter: Some(self.node(wait.actor).await?),

@@ -6,10 +6,11 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::txn::{delete, nested};
+use baton_recipes_core::wait_queue::status::succession;
 use baton_recipes_core::wait_queue::txn::{force_release, put_if_created, request_release};
 use baton_recipes_core::wait_queue::{election, semaphore};
 
-use super::status::{QueueName, QueueSnapshot, candidates, semaphore_directory};
+use super::status::{QueueName, semaphore_directory};
 use super::wait_queue;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
@@ -69,15 +70,15 @@ impl Coordinator {
         reason: String,
         fencing_token: i64,
     ) -> Result<pb::AskToReleaseResponse, RpcError> {
-        let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
-        let holders = snapshot.pairs.iter().take(snapshot.holders);
+        let status = self.read_queue_for_write(caller, of).await?;
+        let holders = status.front().map(|entry| entry.pair);
         let is_meant = |pair: &&KeyValue| {
             pair.lease != 0 && (fencing_token == 0 || pair.create_revision == fencing_token)
         };
         let holders: Vec<_> = holders.filter(is_meant).collect();
         let ask = |holder: &&KeyValue| {
             nested(request_release(
-                &snapshot.name,
+                status.name(),
                 holder,
                 reason.clone().into(),
             ))
@@ -130,7 +131,8 @@ impl Coordinator {
         self.rpc.write(caller, put).await.map(drop)
     }
 
-    /// Changes the value of a holder or waiter.
+    /// Changes the value of a holder or waiter. A candidate with a priority is not matched, because its client supplies the
+    /// value again when it is elected.
     pub(crate) async fn proclaim(
         &self,
         caller: &Caller,
@@ -138,10 +140,11 @@ impl Coordinator {
         fencing_token: i64,
         value: String,
     ) -> Result<(), RpcError> {
-        let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
-        let mut pairs = snapshot.pairs.iter();
-        let own = pairs.find(|pair| pair.create_revision == fencing_token);
-        let key = &own.ok_or(RpcError::TokenNotFound)?.key;
+        let status = self.read_queue_for_write(caller, of).await?;
+        let own = status
+            .queue()
+            .find(|it| it.pair.create_revision == fencing_token);
+        let key = &own.ok_or(RpcError::TokenNotFound)?.pair.key;
         let put = put_if_created(key, fencing_token, value.into());
         match self.rpc.write(caller, put).await?.succeeded {
             true => Ok(()),
@@ -165,11 +168,12 @@ impl Coordinator {
             return Err(RpcError::NoElection);
         }
         let of = QueueName::Election(election.clone());
-        let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
-        let leader = snapshot.pairs.first();
+        let status = self.read_queue_for_write(caller, of).await?;
+        let leader = status.queue().next().map(|entry| entry.pair);
         let leader = leader.filter(|leader| leader.create_revision == fencing_token);
         let leader = &leader.ok_or(RpcError::StaleLeaderToken)?.key;
-        let mut waiting = candidates(self, caller, &election).await?.into_iter();
+        let waiting = succession(self.read_candidates(caller, &election).await?);
+        let mut waiting = waiting.into_iter().map(|(_, pair)| pair);
         let candidate = waiting.find(|candidate| match &to {
             Some(To::Session(session)) => candidate.lease == *session,
             Some(To::Value(value)) => candidate.value == *value,

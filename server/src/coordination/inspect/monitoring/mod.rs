@@ -17,7 +17,6 @@ use tokio::runtime::Handle;
 
 use super::Survey;
 use crate::apply::activity::Activity;
-use crate::base::core_thread::pausable;
 use crate::config::NamePatterns;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
@@ -66,10 +65,8 @@ impl Coordinator {
 
     /// Returns `None` if the survey fails or is slow. A slow one continues, so that the next scrape finds it cached.
     async fn timely_survey(&self) -> Option<Arc<Survey>> {
-        let (coordinator, background) = (self.clone(), &self.process.as_ref()?.background);
-        let survey = background.spawn(pausable(async move { coordinator.survey().await }));
-        let survey = tokio::time::timeout(SURVEY_TIMEOUT, survey).await;
-        survey.ok()?.ok()?.ok()
+        let survey = tokio::time::timeout(SURVEY_TIMEOUT, self.survey()).await;
+        survey.ok()?.ok()
     }
 
     /// Serves GetDiagnostics from this member's state alone.

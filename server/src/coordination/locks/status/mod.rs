@@ -1,6 +1,7 @@
 //! Reads who holds a lock, a leadership or permits, and who waits.
 
 mod labels;
+pub(in crate::coordination) mod waits;
 mod why;
 
 use std::time::Duration;
@@ -10,9 +11,8 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::name::check_segment;
-use baton_recipes_core::wait_queue::election::priority_of;
-use baton_recipes_core::wait_queue::semaphore::{self, permits_of};
-use baton_recipes_core::wait_queue::{keys, lock};
+use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
+use baton_recipes_core::wait_queue::{keys, semaphore};
 use baton_state_machine::KeyRange;
 use bytes::Bytes;
 
@@ -68,22 +68,18 @@ pub(crate) fn place_of(pair: &KeyValue, holds: bool) -> pb::Place {
     }
 }
 
-/// A wait queue as of one revision.
-pub(crate) struct QueueSnapshot {
-    /// Name of the lock or election, or directory of the semaphore.
-    pub name: String,
-    /// One key per waiter, oldest first.
-    pub pairs: Vec<KeyValue>,
-    /// Number of holders at the front of `pairs`.
-    pub holders: usize,
-    /// Set only for a semaphore.
-    pub limit: Option<u32>,
-    /// Whether younger waiters were left out.
-    is_truncated: bool,
+/// Describes an entry of a wait queue. A foreign key at the front is reported as a holder.
+pub(in crate::coordination) fn place(entry: StatusEntry<'_>) -> pb::Place {
+    pb::Place {
+        read: entry.is_reader(),
+        permits: entry.permits(),
+        priority: entry.priority.map(u32::from),
+        ..place_of(entry.pair, entry.position() == 0)
+    }
 }
 
 impl QueueName {
-    /// Validates the name. Returns the [snapshot's name](QueueSnapshot::name), the queue, and whether it is a semaphore's.
+    /// Validates the name. Returns the [status's name](Status::name), the queue, and whether it is a semaphore's.
     pub(crate) fn resolve(self) -> Result<(String, KeyRange, bool), RpcError> {
         let exclusive = |name: String| {
             let directory = KeyRange::directory(name.as_bytes());
@@ -101,23 +97,21 @@ impl QueueName {
     }
 }
 
-impl QueueSnapshot {
-    async fn read(
-        coordinator: &Coordinator,
-        caller: &Caller,
-        of: QueueName,
-    ) -> Result<Self, RpcError> {
-        Self::read_front(coordinator, caller, of, None).await
+impl Coordinator {
+    /// Reads a wait queue, without its candidates with a priority.
+    async fn read_queue(&self, caller: &Caller, of: QueueName) -> Result<Status, RpcError> {
+        Ok(self.read_front(caller, of, None).await?.0)
     }
 
-    /// Reads at least the oldest `most` waiters. The cost then does not depend on the length or the history of the queue.
+    /// Reads at least the oldest `most` waiters. The cost then does not depend on the length or the history of the queue. Also
+    /// returns whether younger waiters were left out.
     async fn read_front(
-        coordinator: &Coordinator,
+        &self,
         caller: &Caller,
         of: QueueName,
         most: Option<u16>,
-    ) -> Result<Self, RpcError> {
-        let core = coordinator.core();
+    ) -> Result<(Status, bool), RpcError> {
+        let core = self.core();
         let (name, directory, is_semaphore) = of.resolve()?;
         core.read_barrier().await?;
         let limit = match is_semaphore {
@@ -135,102 +129,63 @@ impl QueueSnapshot {
         if is_truncated && let Some(last) = pairs.pop() {
             pairs.retain(|pair| pair.create_revision < last.create_revision);
         }
-        let limit = is_semaphore.then_some(limit.unwrap_or_default());
-        Ok(Self::new(name, pairs, limit, is_truncated))
-    }
-
-    /// Finds the holders among the keys of a queue, which are oldest first.
-    pub(crate) fn new(
-        name: String,
-        mut pairs: Vec<KeyValue>,
-        limit: Option<u32>,
-        is_truncated: bool,
-    ) -> Self {
-        let holders = match limit {
-            Some(limit) => semaphore::holder_count(&pairs, limit, permits_of),
-            None => {
-                let is_reader = |key: &[u8]| lock::has_reader_prefix(&name, key);
-                lock::remove_standby_readers(&mut pairs, is_reader);
-                lock::holder_count(pairs.iter().map(|pair| is_reader(&pair.key)))
-            }
+        let status = match is_semaphore {
+            true => Status::of_semaphore(name, limit.unwrap_or_default(), pairs),
+            false => Status::of_lock(name, pairs),
         };
-        Self {
-            name,
-            pairs,
-            holders,
-            limit,
-            is_truncated,
-        }
+        Ok((status, is_truncated))
     }
 
-    /// Returns a lower bound on how long the key at `at` has held or waited.
-    pub(crate) fn age(&self, coordinator: &Coordinator, at: usize) -> Duration {
-        let mut since = self.pairs[at].create_revision;
-        if at == 0 && self.limit.is_none() {
-            let directory = KeyRange::directory(self.name.as_bytes());
-            since = coordinator
-                .core()
-                .state()
-                .read()
-                .first_since(&directory, since);
-        }
-        coordinator.wait_queues.since(since)
-    }
-
-    /// Like [`read`](Self::read), but also requires write permission on the queue.
-    pub(crate) async fn read_for_write(
-        coordinator: &Coordinator,
+    /// Like [`read_queue`](Self::read_queue), but also requires write permission on the queue.
+    pub(super) async fn read_queue_for_write(
+        &self,
         caller: &Caller,
         of: QueueName,
-    ) -> Result<Self, RpcError> {
-        let snapshot = Self::read(coordinator, caller, of).await?;
-        let prefix = Bytes::from(keys::prefix(&snapshot.name));
-        let state = coordinator.core().state().read();
-        state.may_write(Some(caller), &prefix)?;
-        drop(state);
-        Ok(snapshot)
+    ) -> Result<Status, RpcError> {
+        let status = self.read_queue(caller, of).await?;
+        let prefix = Bytes::from(keys::prefix(status.name()));
+        self.core()
+            .state()
+            .read()
+            .may_write(Some(caller), &prefix)?;
+        Ok(status)
     }
 
-    pub(crate) fn place(&self, pair: &KeyValue, holds: bool) -> pb::Place {
-        pb::Place {
-            read: self.limit.is_none() && lock::has_reader_prefix(&self.name, &pair.key),
-            permits: self.limit.map_or(0, |_| permits_of(&pair.key)),
-            ..place_of(pair, holds)
+    /// Reads the keys of an election's candidates with a priority.
+    pub(super) async fn read_candidates(
+        &self,
+        caller: &Caller,
+        election: &str,
+    ) -> Result<Vec<KeyValue>, RpcError> {
+        let directory = KeyRange::directory(keys::candidates(election).as_bytes());
+        let (key, range_end) = directory.bounds_on_wire();
+        let all = RangeRequest {
+            key,
+            range_end,
+            ..RangeRequest::default()
+        };
+        Ok(scan::range(self.core(), caller, &all).await?.0.kvs)
+    }
+
+    /// Adds the candidates with a priority, if the caller may read them.
+    async fn add_candidates(&self, caller: &Caller, status: &mut Status) -> Result<(), RpcError> {
+        match self.read_candidates(caller, status.name()).await {
+            Err(RpcError::PermissionDenied) => {}
+            found => status.set_candidates(found?),
         }
+        Ok(())
     }
 
-    fn into_response(self, candidates: Vec<pb::Place>) -> pb::LineResponse {
-        let places = self.pairs.iter().enumerate();
-        pb::LineResponse {
-            places: places
-                .map(|(at, pair)| self.place(pair, at < self.holders))
-                .collect(),
-            candidates,
-            limit: self.limit.unwrap_or_default(),
+    /// Returns a lower bound on how long an entry of `status` has held or waited.
+    pub(in crate::coordination) fn age(&self, status: &Status, entry: StatusEntry<'_>) -> Duration {
+        let mut since = entry.pair.create_revision;
+        if entry.index == 0 && entry.position() == 0 && status.limit().is_none() {
+            let directory = KeyRange::directory(status.name().as_bytes());
+            since = self.core().state().read().first_since(&directory, since);
         }
+        self.wait_queues.since(since)
     }
-}
 
-/// Returns the candidates with a priority, the best first.
-pub(crate) async fn candidates(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    election: &str,
-) -> Result<Vec<KeyValue>, RpcError> {
-    let directory = KeyRange::directory(keys::candidates(election).as_bytes());
-    let (key, range_end) = directory.bounds_on_wire();
-    let all = RangeRequest {
-        key,
-        range_end,
-        ..RangeRequest::default()
-    };
-    let (range, _) = scan::range(coordinator.core(), caller, &all).await?;
-    let mut found = range.kvs;
-    found.sort_by_key(|pair| (priority_of(&pair.key), pair.create_revision));
-    Ok(found)
-}
-
-impl Coordinator {
     /// Returns the holders and waiters of a queue, and an election's candidates with a priority.
     pub(crate) async fn list_queue(
         &self,
@@ -238,32 +193,18 @@ impl Coordinator {
         of: QueueName,
     ) -> Result<pb::LineResponse, RpcError> {
         let is_election = matches!(of, QueueName::Election(_));
-        let snapshot = QueueSnapshot::read(self, caller, of).await?;
-        let candidates = match is_election {
-            true => self.candidates_of(caller, &snapshot).await?,
-            false => Vec::new(),
+        let mut status = self.read_queue(caller, of).await?;
+        if is_election {
+            self.add_candidates(caller, &mut status).await?;
+        }
+        let mut response = pb::LineResponse {
+            places: status.queue().map(place).collect(),
+            candidates: status.candidates().map(place).collect(),
+            limit: status.limit().unwrap_or_default(),
         };
-        let mut response = snapshot.into_response(candidates);
         self.label(caller, &mut response.places).await?;
         self.label(caller, &mut response.candidates).await?;
         Ok(response)
-    }
-
-    /// Returns the candidates with a priority, or none if the caller may not read them.
-    pub(super) async fn candidates_of(
-        &self,
-        caller: &Caller,
-        election: &QueueSnapshot,
-    ) -> Result<Vec<pb::Place>, RpcError> {
-        let waiting = match candidates(self, caller, &election.name).await {
-            Err(RpcError::PermissionDenied) => Vec::new(),
-            found => found?,
-        };
-        let candidate = |pair: &KeyValue| pb::Place {
-            priority: priority_of(&pair.key).map(u32::from),
-            ..election.place(pair, false)
-        };
-        Ok(waiting.iter().map(candidate).collect())
     }
 
     /// Whether a current holder has this fencing token.
@@ -273,14 +214,18 @@ impl Coordinator {
         of: QueueName,
         fencing_token: i64,
     ) -> Result<bool, RpcError> {
-        let holds = |snapshot: &QueueSnapshot| {
-            let mut holders = snapshot.pairs.iter().take(snapshot.holders);
-            holders.any(|holder| holder.create_revision == fencing_token)
+        // A foreign key counts, because it may be the hold of a client with its own key format.
+        let holds = |status: &Status| {
+            status
+                .front()
+                .any(|it| it.pair.create_revision == fencing_token)
         };
-        let front = QueueSnapshot::read_front(self, caller, of.clone(), Some(FENCE_FRONT)).await?;
-        if holds(&front) || !front.is_truncated {
+        let (front, is_truncated) = self
+            .read_front(caller, of.clone(), Some(FENCE_FRONT))
+            .await?;
+        if holds(&front) || !is_truncated {
             return Ok(holds(&front));
         }
-        Ok(holds(&QueueSnapshot::read(self, caller, of).await?))
+        Ok(holds(&self.read_queue(caller, of).await?))
     }
 }
