@@ -103,14 +103,22 @@ struct Run {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// List held locks and elections, with their numbers of waiters
-    #[command(override_usage = "batonctl lock list [PREFIX]")]
+    /// List locks and elections, with their numbers of waiters (superseded by `list locks`)
+    #[command(
+        override_usage = "batonctl lock list [PREFIX]",
+        after_help = "\
+Prefer `batonctl list locks`, which includes semaphores and does not scan every key. This command
+also works against etcd and Baton 0.1.0."
+    )]
     List {
         /// List only names with this prefix
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Show a lock's holder and its waiters in queue order
+    /// Show a lock's holders and its waiters in queue order (superseded by `describe lock`)
+    #[command(after_help = "\
+Prefer `batonctl describe lock`, which adds hold times, release requests and the wait-for graph.
+This command also works against etcd and Baton 0.1.0.")]
     Show {
         /// Lock name
         name: String,
@@ -121,7 +129,8 @@ enum Action {
         after_help = "\
 With --token, the holder or waiter is removed immediately. The holder's batonctl kills its command
 as soon as it notices, but the next holder may already be running by then. Only fenced writes are
-safe during that overlap.
+safe during that overlap. A waiting candidate with a priority is not in the lock's queue: to remove
+it, revoke its session with `batonctl lease revoke`.
 
 With --ask, the holder keeps the lock and receives your request. `batonctl lock --yield` responds by
 stopping its command and releasing the lock. Without --yield, batonctl prints the request to

@@ -24,7 +24,7 @@ Examples:
   batonctl queue pop mails -- ./send-mail                # acknowledge if the command succeeds
   batonctl queue pop mails --attempts 5 -- ./send-mail   # dead-letter after five failures
   batonctl queue work mails --concurrency 8 -- ./send-mail
-  batonctl queue dead mails
+  batonctl queue jobs mails --state dead
   batonctl queue list                                    # all queues
   batonctl queue policy mails --attempts 5
   batonctl queue jobs mails --state delayed")]
@@ -37,7 +37,7 @@ pub enum Queue {
         /// Queue name
         name: Option<String>,
     },
-    /// List dead-lettered jobs and their failure reasons
+    /// List dead-lettered jobs and their failure reasons (superseded by `queue jobs --state dead`)
     Dead {
         /// Queue name
         name: String,
