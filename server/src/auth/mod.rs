@@ -4,7 +4,6 @@
 mod jwt;
 mod passwords;
 mod rate_limits;
-mod rpc_permissions;
 mod session_token;
 mod simple_tokens;
 mod verified_passwords;
@@ -22,8 +21,7 @@ pub use jwt::fuzz;
 pub use jwt::{Jwt, JwtOptions};
 pub use passwords::{PasswordError, Passwords};
 pub use rate_limits::{RateLimited, RateLimits};
-pub use rpc_permissions::{Requirement, requirement_of};
-pub use session_token::{PresentedToken, accepts_expired_token};
+pub use session_token::PresentedToken;
 pub use simple_tokens::{SimpleTokens, UnindexedToken, UnknownToken};
 
 use crate::base::chaos::{Mutant, planted};

@@ -1,12 +1,15 @@
 //! Auth tokens that outlive their expiry because a live session is bound to them.
 
-use bytes::Bytes;
-use ring::digest::{SHA256, digest};
+use std::sync::OnceLock;
+
+use ring::digest::{Digest, SHA256, digest};
 
 /// The auth token of a request, as a request extension.
 #[derive(Clone, Debug)]
 pub struct PresentedToken {
     text: http::HeaderValue,
+    /// Computed on first use, because most calls never need it.
+    hash: OnceLock<Digest>,
     /// The token was accepted only because a session is bound to it.
     pub is_expired: bool,
 }
@@ -21,6 +24,7 @@ impl PresentedToken {
         text.set_sensitive(true);
         Some(Self {
             text,
+            hash: OnceLock::new(),
             is_expired: false,
         })
     }
@@ -32,30 +36,8 @@ impl PresentedToken {
     }
 
     /// Returns the hash under which the token is bound to sessions.
-    pub fn hash(&self) -> Bytes {
-        Bytes::copy_from_slice(digest(&SHA256, self.as_str().as_bytes()).as_ref())
+    pub fn hash(&self) -> &[u8] {
+        let compute = || digest(&SHA256, self.as_str().as_bytes());
+        self.hash.get_or_init(compute).as_ref()
     }
-}
-
-/// Whether the RPC at `path` accepts the expired token of a live session: it keeps or ends what the session already holds.
-pub fn accepts_expired_token(path: &str) -> bool {
-    matches!(
-        path.strip_prefix("/baton.v1.Baton/"),
-        Some(
-            "AcknowledgeJob"
-                | "AcknowledgeJobs"
-                | "CheckFence"
-                | "CloseSession"
-                | "CompleteOnce"
-                | "ExtendJob"
-                | "ExtendJobs"
-                | "FailJob"
-                | "ReleaseHold"
-                | "ReleaseShards"
-                | "RenewSession"
-                | "ReturnJob"
-                | "SyncShards"
-                | "WatchSession"
-        )
-    )
 }

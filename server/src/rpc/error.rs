@@ -1,4 +1,4 @@
-//! Maps every RPC error to its gRPC code and message.
+//! Maps every RPC error to its gRPC code, message and reason.
 //!
 //! The codes are API. So are etcd's messages, which etcd clients match verbatim. Baton's own messages start with `baton: ` and may
 //! be reworded, except where a comment names a part that a program matches. New clients should use [`RpcError::reason`] instead.
@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use baton_proto::peer::MemberRefusal;
+use baton_proto::v1::error::Reason;
 use baton_recipes_core::name::NameError;
 use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
 use tonic::{Code, Status};
@@ -627,6 +628,151 @@ impl RpcError {
         }
     }
 
+    /// Returns the reason. `Unavailable` and `Overloaded` promise that the call had no effect, so an error that can also follow a
+    /// proposal must be `OutcomeUnknown`.
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::KeyNotProvided
+            | Self::ValueProvided
+            | Self::LeaseProvided
+            | Self::TooManyOps
+            | Self::TooManyLocks(_)
+            | Self::DuplicateKey
+            | Self::InvalidSortOption
+            | Self::InvalidClientApiVersion
+            | Self::RequestTooLarge
+            | Self::LeaseTtlTooLarge
+            | Self::LeaderNotProvided
+            | Self::MalformedFencingToken
+            | Self::MalformedRequestId
+            | Self::RetryReadsHistory
+            | Self::InvalidField(_)
+            | Self::MissingHoldTarget
+            | Self::NoElection
+            | Self::InvalidName
+            | Self::ReservedName(_)
+            | Self::InvalidPrefix
+            | Self::InvalidLimit
+            | Self::NoAddress
+            | Self::InapplicableOption
+            | Self::FollowLimitExceeded
+            | Self::TooLargeToWatch
+            | Self::InvalidQuota(_)
+            | Self::InvalidSchedule(_)
+            | Self::DelayInGroup
+            | Self::InvalidQueueRequest(_)
+            | Self::InvalidRate(_)
+            | Self::InvalidSessionRequest(_)
+            | Self::InvalidShardRequest(_)
+            | Self::InvalidListRequest(_)
+            | Self::InvalidTask(_)
+            | Self::DowngradeFormat
+            | Self::DowngradeTarget
+            | Self::GuardLocksOut
+            | Self::MemberUrlsInvalid
+            | Self::PasswordTooLong
+            | Self::NewUserEmpty
+            | Self::RoleEmpty
+            | Self::PermissionNotGiven
+            | Self::InvalidAuthManagement => Reason::InvalidArgument,
+            Self::KeyNotFound
+            | Self::ElectionNoLeader
+            | Self::JobNotFound
+            | Self::NotFound(_)
+            | Self::ShardGroupNotFound(_)
+            | Self::ShardNotFound(_)
+            | Self::GuardNotFound
+            | Self::QuotaNotFound
+            | Self::MemberNotFound
+            | Self::UserNotFound
+            | Self::RoleNotFound => Reason::NotFound,
+            Self::Compacted
+            | Self::FutureRevision
+            | Self::LeaseExists
+            | Self::InvalidQueueKeys(_)
+            | Self::TooManyQuotas
+            | Self::TooManyWorkers
+            | Self::ShardGroupInUse
+            | Self::AlreadyInWaitQueue
+            | Self::NotAnInteger(_)
+            | Self::CounterOverflow(_)
+            | Self::LatchCountMissing
+            | Self::LatchCountMismatch { .. }
+            | Self::TooManyPermits
+            | Self::InvalidStoredLimit
+            | Self::NoSuccessor
+            | Self::RetryDiffers
+            | Self::HoldIdInUse(_)
+            | Self::BadLeaderTransferee
+            | Self::MemberExists
+            | Self::PeerUrlExists
+            | Self::NotEnoughStarted
+            | Self::TooManyLearners
+            | Self::NotALearner
+            | Self::LearnerNotReady
+            | Self::UserExists
+            | Self::RoleExists
+            | Self::RoleNotGranted
+            | Self::PermissionNotGranted
+            | Self::RootUserMissing
+            | Self::RootRoleMissing => Reason::Conflict,
+            Self::AlreadyHeld | Self::NoAvailableJob => Reason::Busy,
+            Self::Deadlock(_) => Reason::Deadlock,
+            Self::LeaseNotFound | Self::MutexExpired | Self::ElectionExpired => {
+                Reason::SessionExpired
+            }
+            Self::StaleHoldId(_) => Reason::StaleHoldId,
+            Self::ElectionNotLeader
+            | Self::JobNotHeld
+            | Self::NotHeld(_)
+            | Self::TaskNotHeld(_)
+            | Self::TokenNotFound
+            | Self::StaleLeaderToken => Reason::NotHeld,
+            Self::InvalidAuthToken | Self::UserEmpty | Self::AuthRevisionOld => {
+                Reason::Unauthenticated
+            }
+            Self::AuthFailed | Self::NoPasswordUser => Reason::AuthFailed,
+            Self::AuthNotEnabled => Reason::AuthNotEnabled,
+            Self::PermissionDenied | Self::SessionDenied => Reason::PermissionDenied,
+            // Each of these is returned before anything is proposed, or by a state machine that changed nothing.
+            Self::NoLeader
+            | Self::RefusedOutOfService
+            | Self::NotLeader
+            | Self::NotForLearner
+            | Self::UnhealthyCluster
+            | Self::ClusterVersionUnknown
+            | Self::Corrupt
+            | Self::VerifyOnly => Reason::Unavailable,
+            // A call can read after it has written, so a failed read does not prove that the call had no effect.
+            Self::Timeout
+            | Self::TimeoutLeaderFailed
+            | Self::TimeoutConnectionLost
+            | Self::TimeoutLeaderTransfer
+            | Self::LeaderLost
+            | Self::OutOfService
+            | Self::Stopped
+            | Self::HistoryLost
+            | Self::WatchCanceled
+            | Self::PartlyPushed(Code::Unavailable, _) => Reason::OutcomeUnknown,
+            Self::TooManyRequests | Self::RateLimited(_) => Reason::Overloaded,
+            Self::NoSpace | Self::QuotaExceeded(_) | Self::ReclaimNeedsSpace => {
+                Reason::QuotaExceeded
+            }
+            Self::QueueFull => Reason::QueueFull,
+            Self::RangeStreamSorted
+            | Self::RangeStreamFiltered
+            | Self::UnknownMethod
+            | Self::QueueStepsUnsupported
+            | Self::SessionsUnsupported
+            | Self::MembersTooOld
+            | Self::DowngradeNotEnabled => Reason::Unsupported,
+            Self::SupersededByRetry => Reason::Superseded,
+            Self::AnswerTooLong | Self::ResponseEvicted => Reason::AlreadyApplied,
+            Self::PartlyApplied(_) | Self::PartlyPushed(..) => Reason::PartlyApplied,
+            Self::MalformedEntry | Self::ReclaimFailed | Self::BackupFailed => Reason::Internal,
+        }
+    }
+
     /// Converts the error for the lock and election services. In etcd, errors of their underlying operations lose their gRPC
     /// code. Retryable errors keep it.
     pub fn into_wrapped_status(self) -> Status {
@@ -866,5 +1012,32 @@ impl From<PasswordError> for RpcError {
 impl From<NoSpace> for RpcError {
     fn from(NoSpace: NoSpace) -> Self {
         Self::NoSpace
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::reason::reason_of;
+
+    #[test]
+    fn the_lock_service_keeps_the_reason_of_an_error_whose_code_it_drops() {
+        let status = RpcError::LeaseNotFound.into_wrapped_status();
+        assert_eq!(status.code(), Code::Unknown);
+        assert_eq!(reason_of(&status), Reason::SessionExpired);
+    }
+
+    #[test]
+    fn only_the_reason_tells_a_rejected_call_from_an_interrupted_one() {
+        assert_eq!(RpcError::NoLeader.wire(), RpcError::LeaderLost.wire());
+        assert_eq!(RpcError::NoLeader.reason(), Reason::Unavailable);
+        assert_eq!(RpcError::LeaderLost.reason(), Reason::OutcomeUnknown);
+    }
+
+    #[test]
+    fn an_incomplete_push_is_retryable_only_if_its_last_part_timed_out() {
+        let reason = |code| RpcError::PartlyPushed(code, "".into()).reason();
+        assert_eq!(reason(Code::Unavailable), Reason::OutcomeUnknown);
+        assert_eq!(reason(Code::Unknown), Reason::PartlyApplied);
     }
 }

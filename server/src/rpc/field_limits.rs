@@ -3,8 +3,6 @@
 //! Earlier releases stored longer fields. The limits therefore apply only before a request is proposed, and only to requests that
 //! create something: reading, draining and deleting accept any name. Values and payloads are limited by the request size.
 
-use std::any::Any;
-
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{PutRequest, TxnRequest};
 use baton_proto::v1::{self as pb, acquire_request, hold_request};
@@ -33,7 +31,7 @@ impl From<TooLong> for RpcError {
     }
 }
 
-type Checked = Result<(), TooLong>;
+pub(crate) type Checked = Result<(), TooLong>;
 
 fn check(field: &'static str, len: usize, max: usize) -> Checked {
     match len > max {
@@ -56,49 +54,71 @@ pub(crate) fn peer_urls(urls: &[String]) -> Checked {
     name("peerURLs", urls.concat())
 }
 
-/// Checks a unary write of `baton.v1`. Sessions, shards, schedules, guards and quotas check their own, lower limits.
-pub(crate) fn write(request: &dyn Any) -> Checked {
-    macro_rules! names {
-        ($($message:ident: $($field:ident),+;)+) => {$(
-            if let Some(request) = request.downcast_ref::<pb::$message>() {
-                $(name(stringify!($field), &request.$field)?;)+
-            }
-        )+};
-    }
-    names! {
-        AcquireRateRequest: limiter;
-        ArriveAtLatchRequest: latch, who;
-        AskToReleaseRequest: reason;
-        NextJobsRequest: value;
-        PauseQueueRequest: queue;
-        PushJobRequest: queue, group, key;
-        PushJobsRequest: queue;
-        SetLimitRequest: semaphore;
-        TakeJobsRequest: value;
-    }
-    if let Some(pb::PushJobsRequest { jobs, .. }) = request.downcast_ref() {
-        for job in jobs {
-            name("group", &job.group)?;
-            name("key", &job.key)?;
-        }
-    }
-    if let Some(pb::CountRequest { counter, add }) = request.downcast_ref()
-        && *add != 0
-    {
-        name("counter", counter)?;
-    }
-    if let Some(pb::SetQueuePolicyRequest { queue, policy, .. }) = request.downcast_ref()
-        && policy.is_some_and(|policy| policy != pb::QueuePolicy::default())
-    {
-        name("queue", queue)?;
-    }
-    if let Some(pb::SetScheduleRequest {
-        schedule: Some(schedule),
-    }) = request.downcast_ref()
-    {
-        name("queue", &schedule.queue)?;
+// The `limits` of rows in the table of RPCs. Sessions, shards, schedules, guards and quotas check their own, lower limits.
+
+pub(super) fn acquire_rate(request: &pb::AcquireRateRequest) -> Checked {
+    name("limiter", &request.limiter)
+}
+
+pub(super) fn arrive_at_latch(request: &pb::ArriveAtLatchRequest) -> Checked {
+    name("latch", &request.latch)?;
+    name("who", &request.who)
+}
+
+pub(super) fn ask_to_release(request: &pb::AskToReleaseRequest) -> Checked {
+    name("reason", &request.reason)
+}
+
+pub(super) fn next_jobs(request: &pb::NextJobsRequest) -> Checked {
+    name("value", &request.value)
+}
+
+pub(super) fn take_jobs(request: &pb::TakeJobsRequest) -> Checked {
+    name("value", &request.value)
+}
+
+pub(super) fn pause_queue(request: &pb::PauseQueueRequest) -> Checked {
+    name("queue", &request.queue)
+}
+
+pub(super) fn set_limit(request: &pb::SetLimitRequest) -> Checked {
+    name("semaphore", &request.semaphore)
+}
+
+pub(super) fn push_job(request: &pb::PushJobRequest) -> Checked {
+    name("queue", &request.queue)?;
+    name("group", &request.group)?;
+    name("key", &request.key)
+}
+
+pub(super) fn push_jobs(request: &pb::PushJobsRequest) -> Checked {
+    name("queue", &request.queue)?;
+    for job in &request.jobs {
+        name("group", &job.group)?;
+        name("key", &job.key)?;
     }
     Ok(())
+}
+
+pub(super) fn count(request: &pb::CountRequest) -> Checked {
+    match request.add {
+        0 => Ok(()),
+        _ => name("counter", &request.counter),
+    }
+}
+
+pub(super) fn set_queue_policy(request: &pb::SetQueuePolicyRequest) -> Checked {
+    match request.policy {
+        Some(policy) if policy != pb::QueuePolicy::default() => name("queue", &request.queue),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn set_schedule(request: &pb::SetScheduleRequest) -> Checked {
+    match &request.schedule {
+        Some(schedule) => name("queue", &schedule.queue),
+        None => Ok(()),
+    }
 }
 
 /// Checks the name of a barrier that is being closed.

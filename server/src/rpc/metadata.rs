@@ -9,8 +9,9 @@ use tokio::sync::watch;
 use tonic::Request;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
+use super::Context;
 use super::error::RpcError;
-use super::{Context, rate_limit};
+use super::row::{Deduplication, Method, OutOfService, Rpc};
 use crate::core::{Core, Leadership};
 
 /// Metadata key with which a client asks to be rejected by a member that has no leader.
@@ -25,52 +26,49 @@ const REQUEST_ID: &str = "baton-request-id";
 /// Maximum length of a request ID.
 const REQUEST_ID_BYTES_MAX: usize = 64;
 
-/// The properties of an RPC that affect its admission.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
-    /// A unary call that learners reject.
-    Unary,
-    /// A unary call that learners also serve.
-    UnaryOnLearner,
-    /// A streaming call that learners reject.
-    Stream,
-    /// A streaming call that learners also serve.
-    StreamOnLearner,
-}
-
-/// Admits a request and returns its caller. Checks the member's role, the client version, the leader and the user's rate limit,
-/// in that order.
-///
-/// # Errors
-/// The member is a learner and does not serve the call, the version is not UTF-8, a required leader is unknown, the user is
-/// over its rate limit, or a fencing token is malformed.
-pub fn admit<T: 'static>(
-    core: &Core,
-    request: &Request<T>,
-    call: Call,
-) -> Result<Caller, RpcError> {
-    let metadata = request.metadata();
-    let status = core.raft_status();
-    let is_for_learner = matches!(call, Call::UnaryOnLearner | Call::StreamOnLearner);
-    if status.is_learner && !is_for_learner {
-        return Err(RpcError::NotForLearner);
+impl Context {
+    /// Admits a request as its row says, and returns its caller. Checks the member's role, the client version, the leader and the
+    /// user's rate limit, in that order.
+    ///
+    /// # Errors
+    /// The member is a learner and does not serve the call, the version is not UTF-8, a required leader is unknown, the user is
+    /// over its rate limit, or a fencing token or the request ID is malformed.
+    pub(crate) fn admit<R: Rpc>(&self, request: &Request<R::Request>) -> Result<Caller, RpcError> {
+        if R::ROW.skips_admission {
+            return Ok(Caller::default());
+        }
+        let (core, metadata) = (&self.core, request.metadata());
+        let retry_id = match R::ROW.deduplication {
+            Deduplication::OnApply => request_id(metadata)?,
+            _ => Bytes::new(),
+        };
+        let status = core.raft_status();
+        if status.is_learner && !(R::ROW.is_served_by_learner)(request.get_ref()) {
+            return Err(RpcError::NotForLearner);
+        }
+        let version = metadata.get(CLIENT_API_VERSION);
+        if version.is_some_and(|version| str::from_utf8(version.as_encoded_bytes()).is_err()) {
+            return Err(RpcError::InvalidClientApiVersion);
+        }
+        // A member is out of service only while its peers have quorum.
+        if requires_leader(metadata) && status.leader == 0 && !core.is_out_of_service() {
+            return Err(RpcError::NoLeader);
+        }
+        let caller = request.extensions().get::<Caller>();
+        let limits = &core.shared.auth.rate_limits;
+        if let Some(caller) = caller
+            && !limits.is_empty()
+            && R::ROW.is_rate_limited(request.get_ref())
+        {
+            let taken = limits.take(&caller.user);
+            taken.map_err(|why| RpcError::RateLimited(why.to_string().into()))?;
+        }
+        Ok(Caller {
+            retry_id,
+            fencing_tokens: fencing_tokens(metadata)?,
+            ..caller.cloned().unwrap_or_default()
+        })
     }
-    let version = metadata.get(CLIENT_API_VERSION);
-    if version.is_some_and(|version| str::from_utf8(version.as_encoded_bytes()).is_err()) {
-        return Err(RpcError::InvalidClientApiVersion);
-    }
-    // A member is out of service only while its peers have quorum.
-    if requires_leader(metadata) && status.leader == 0 && !core.is_out_of_service() {
-        return Err(RpcError::NoLeader);
-    }
-    let caller = request.extensions().get::<Caller>();
-    if let Some(caller) = caller {
-        rate_limit::charge(core, caller, request.get_ref())?;
-    }
-    Ok(Caller {
-        fencing_tokens: fencing_tokens(metadata)?,
-        ..caller.cloned().unwrap_or_default()
-    })
 }
 
 /// Returns the request ID of a write, or empty bytes if the write has none.
@@ -98,13 +96,6 @@ fn fencing_tokens(metadata: &MetadataMap) -> Result<Vec<i64>, RpcError> {
         }
     }
     Ok(tokens)
-}
-
-impl Context {
-    /// Admits a unary call that learners reject. See [`admit`].
-    pub(crate) fn admit<T: 'static>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
-        admit(&self.core, request, Call::Unary)
-    }
 }
 
 /// Parses a `grpc-timeout` value: a number followed by a unit letter.
@@ -138,14 +129,13 @@ pub(crate) fn require_leader(metadata: &mut MetadataMap) {
     metadata.insert(REQUIRE_LEADER, MetadataValue::from_static("true"));
 }
 
-/// Whether this member refuses the RPC at `path` because it is out of service. The member still serves operators.
-pub fn is_out_of_service_for(core: &Core, path: &str) -> bool {
+/// Whether this member refuses an RPC because it is out of service.
+pub(crate) fn is_out_of_service_for(core: &Core, method: Method) -> bool {
     core.is_out_of_service()
-        && match path.rsplit_once('/').unwrap_or_default() {
-            ("/grpc.health.v1.Health" | "/etcdserverpb.Maintenance", _)
-            | (_, "GetCapabilities" | "GetDiagnostics" | "GetOverview" | "MemberList") => false,
-            (_, "LeaseKeepAlive" | "RenewSession") => !core.serves_renewals(),
-            _ => true,
+        && match method.out_of_service {
+            OutOfService::Served => false,
+            OutOfService::Renewal => !core.serves_renewals(),
+            OutOfService::Refused => true,
         }
 }
 

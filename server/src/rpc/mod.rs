@@ -1,16 +1,17 @@
-//! The steps that all client calls share: admission, validation, proposing, response headers and the error table.
+//! The steps that all client calls share: the table of RPCs, admission, validation, proposing, response headers and the error table.
 
+mod classify;
 pub(crate) mod error;
 pub(crate) mod field_limits;
 pub(crate) mod header;
 mod lease;
 mod limits;
 pub(crate) mod metadata;
-mod priority;
-mod rate_limit;
 pub(crate) mod reason;
 pub(crate) mod receipt;
 mod renewal_batches;
+pub(crate) mod row;
+pub(crate) mod table;
 pub(crate) mod validate;
 pub(crate) mod write;
 

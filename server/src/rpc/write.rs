@@ -7,7 +7,8 @@ use prost::Message;
 
 use super::Context;
 use super::error::RpcError;
-use super::{Limits, field_limits, header, priority, validate};
+use super::row::Rpc;
+use super::{Limits, field_limits, header, table, validate};
 use crate::base::core_thread;
 use crate::core::Committed;
 use crate::core::admission::{lease_cost, put_cost, txn_cost};
@@ -24,7 +25,7 @@ pub(crate) trait Write: Proposal<Response: Message> + Message + Clone + 'static 
     /// Decides how early the request is refused when the store is full or the member is overloaded. Administration must keep
     /// working then, and counts as a release.
     fn priority(&self) -> Priority {
-        priority::of(self).unwrap_or(Priority::Release)
+        Priority::Release
     }
 
     /// Whether applying the request visits a range of keys.
@@ -111,6 +112,10 @@ impl Context {
     }
 }
 
+fn priority_of<R: Rpc>(request: &R::Request) -> Priority {
+    (R::ROW.priority)(request).unwrap_or(Priority::Release)
+}
+
 macro_rules! header {
     () => {
         fn header(response: &mut Self::Response) -> &mut Option<pb::ResponseHeader> {
@@ -124,6 +129,10 @@ impl Write for pb::PutRequest {
         put_cost(self)
     }
 
+    fn priority(&self) -> Priority {
+        priority_of::<table::kv::Put>(self)
+    }
+
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
         validate::put(self)
     }
@@ -132,6 +141,10 @@ impl Write for pb::PutRequest {
 }
 
 impl Write for pb::DeleteRangeRequest {
+    fn priority(&self) -> Priority {
+        priority_of::<table::kv::DeleteRange>(self)
+    }
+
     fn has_ranges(&self) -> bool {
         !self.range_end.is_empty()
     }
@@ -152,7 +165,7 @@ impl Write for pb::TxnRequest {
         // A transaction without operations only records the outcome of a call that is already admitted.
         match self.success.is_empty() && self.failure.is_empty() {
             true => Priority::Release,
-            false => Priority::of_txn(self),
+            false => priority_of::<table::kv::Txn>(self),
         }
     }
 
@@ -170,6 +183,10 @@ impl Write for pb::TxnRequest {
 impl Write for pb::LeaseGrantRequest {
     fn cost(&self) -> u64 {
         lease_cost()
+    }
+
+    fn priority(&self) -> Priority {
+        priority_of::<table::lease::LeaseGrant>(self)
     }
 
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {

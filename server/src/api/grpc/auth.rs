@@ -8,9 +8,12 @@ use tonic::{Request, Response, Status};
 use crate::auth::{Passwords, Tokens, UnindexedToken};
 use crate::core::ProposeError;
 use crate::core::proposal::INTERNAL_CALLER;
+use crate::core::proposal::Proposal;
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
+use crate::rpc::row::Rpc;
+use crate::rpc::table::auth as rpcs;
 use crate::rpc::write::Write;
 
 /// Maximum number of characters logged of an unknown user name.
@@ -25,11 +28,11 @@ impl Auth {
         Self { rpc: rpc.clone() }
     }
 
-    async fn change<W: Write + 'static>(
+    async fn change<R: Rpc<Request: Write>>(
         &self,
-        request: Request<W>,
-    ) -> Result<Response<W::Response>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        request: Request<R::Request>,
+    ) -> Result<Response<<R::Request as Proposal>::Response>, Status> {
+        let caller = self.rpc.admit::<R>(&request)?;
         let response = self.rpc.write(&caller, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -121,21 +124,21 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::AuthEnable>(request).await
     }
 
     async fn auth_disable(
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::AuthDisable>(request).await
     }
 
     async fn auth_status(
         &self,
         request: Request<pb::AuthStatusRequest>,
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::AuthStatus>(&request)?;
         let status = self.read(|auth| Ok((auth.is_enabled(), auth.revision())));
         let (header, (enabled, auth_revision)) = status.await?;
         Ok(Response::new(pb::AuthStatusResponse {
@@ -149,7 +152,7 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::Authenticate>(&request)?;
         let token = self.log_in(request.into_inner()).await?;
         Ok(Response::new(pb::AuthenticateResponse {
             header: Some(header::now(&self.rpc.core)),
@@ -161,7 +164,7 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::UserAdd>(&request)?;
         let mut request = request.into_inner();
         if request.name.is_empty() {
             return Err(RpcError::NewUserEmpty.into());
@@ -176,7 +179,7 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::UserGet>(&request)?;
         let name = request.into_inner().name;
         let found = self.read(|auth| {
             if name != caller.user {
@@ -196,7 +199,7 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::UserList>(&request)?;
         let found = self.read(|auth| Ok(auth.users().keys().cloned().collect()));
         let (header, users) = found.await?;
         Ok(Response::new(pb::AuthUserListResponse {
@@ -209,14 +212,14 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::UserDelete>(request).await
     }
 
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::UserChangePassword>(&request)?;
         let mut request = request.into_inner();
         let password = std::mem::take(&mut request.password);
         request.hashed_password = self.hash(password, false).await?;
@@ -227,28 +230,28 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::UserGrantRole>(request).await
     }
 
     async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::UserRevokeRole>(request).await
     }
 
     async fn role_add(
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::RoleAdd>(request).await
     }
 
     async fn role_get(
         &self,
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::RoleGet>(&request)?;
         let role = request.into_inner().role;
         let found = self.read(|auth| {
             if !auth.has_role(&caller.user, &role) {
@@ -267,7 +270,7 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::RoleList>(&request)?;
         let found = self.read(|auth| Ok(auth.roles().cloned().collect()));
         let (header, roles) = found.await?;
         Ok(Response::new(pb::AuthRoleListResponse {
@@ -280,20 +283,20 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::RoleDelete>(request).await
     }
 
     async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::RoleGrantPermission>(request).await
     }
 
     async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
-        self.change(request).await
+        self.change::<rpcs::RoleRevokePermission>(request).await
     }
 }

@@ -6,18 +6,18 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use baton_proto::log::Caller;
+use bytes::Bytes;
 use http::{Request, Response, request};
 use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
 use super::routes::{ResponseFuture, Routes};
-use crate::auth::{
-    Auth, ClientCertificate, Jwt, PresentedToken, Requirement, SimpleTokens, Tokens,
-    accepts_expired_token, requirement_of,
-};
+use crate::auth::{Auth, ClientCertificate, Jwt, PresentedToken, SimpleTokens, Tokens};
 use crate::core::Core;
-use crate::rpc::{self, error::RpcError};
+use crate::rpc::metadata::is_out_of_service_for;
+use crate::rpc::row::{Method, Requirement};
+use crate::rpc::{self, error::RpcError, table};
 
 /// Maximum wait for this member to apply a token that another member has just issued.
 const TOKEN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,9 +47,7 @@ impl Authenticator {
             return Ok(Caller::default());
         }
         let mut token = PresentedToken::of(&request.headers);
-        let caller = self
-            .identify(request.uri.path(), token.as_mut(), None)
-            .await?;
+        let caller = self.identify(token.as_mut(), None, false).await?;
         self.check(&caller, Requirement::Root)?;
         Ok(caller)
     }
@@ -69,17 +67,21 @@ impl Authenticator {
     }
 
     /// Identifies the caller and checks the RPC's requirement. Key permissions are checked later.
-    async fn authorize(&self, request: &mut request::Parts) -> Result<Caller, RpcError> {
-        let requirement = requirement_of(request.uri.path());
+    async fn authorize(
+        &self,
+        method: Method,
+        request: &mut request::Parts,
+    ) -> Result<Caller, RpcError> {
+        let requirement = method.requirement;
         if requirement == Requirement::Anonymous {
             return Ok(Caller::default());
         }
         let mut token = PresentedToken::of(&request.headers);
         let caller = self
             .identify(
-                request.uri.path(),
                 token.as_mut(),
                 certificate_user(request),
+                method.accepts_expired_token,
             )
             .await?;
         self.check(&caller, requirement)?;
@@ -102,14 +104,14 @@ impl Authenticator {
     /// Returns the user of `token`, or else `certificate_user`.
     async fn identify(
         &self,
-        path: &str,
         token: Option<&mut PresentedToken>,
         certificate_user: Option<String>,
+        accepts_expired: bool,
     ) -> Result<Caller, RpcError> {
         // Read before the token is checked, so that a concurrent password change shows as a later revision.
         let auth_revision = *self.auth.revision().borrow();
         let user = match token {
-            Some(token) => self.user_of(path, token).await?,
+            Some(token) => self.user_of(token, accepts_expired).await?,
             None => certificate_user.unwrap_or_default(),
         };
         Ok(Caller {
@@ -119,24 +121,29 @@ impl Authenticator {
         })
     }
 
-    /// Returns the user that a token belongs to, if the token is valid for the RPC at `path`.
-    async fn user_of(&self, path: &str, token: &mut PresentedToken) -> Result<String, RpcError> {
+    /// Returns the user that a token belongs to. With `accepts_expired`, the expired token of a live session is valid.
+    async fn user_of(
+        &self,
+        token: &mut PresentedToken,
+        accepts_expired: bool,
+    ) -> Result<String, RpcError> {
         let user = match &self.auth.tokens {
             Tokens::Simple(tokens) => self.user_of_simple(tokens, token.as_str()).await,
             Tokens::Jwt(jwt) => self.user_of_jwt(jwt, token.as_str()).await,
         };
-        user.or_else(|refusal| self.user_of_session(path, token).ok_or(refusal))
+        user.or_else(|refusal| self.user_of_session(token, accepts_expired).ok_or(refusal))
     }
 
     /// Returns the user of a token that is bound to a live session, and records whether the token has expired.
-    fn user_of_session(&self, path: &str, token: &mut PresentedToken) -> Option<String> {
-        let (user, session_ttl) = self.core.lease_view().session_of_token(&token.hash())?;
+    fn user_of_session(&self, token: &mut PresentedToken, accepts_expired: bool) -> Option<String> {
+        let hash = Bytes::copy_from_slice(token.hash());
+        let (user, session_ttl) = self.core.lease_view().session_of_token(&hash)?;
         token.is_expired = match &self.auth.tokens {
             // The session is alive, so its token was used within the session's TTL, if only on another member.
             Tokens::Simple(tokens) => session_ttl > tokens.ttl(),
             Tokens::Jwt(_) => true,
         };
-        (!token.is_expired || accepts_expired_token(path)).then_some(user)
+        (!token.is_expired || accepts_expired).then_some(user)
     }
 
     async fn user_of_simple(&self, tokens: &SimpleTokens, token: &str) -> Result<String, RpcError> {
@@ -175,6 +182,14 @@ fn certificate_user(request: &request::Parts) -> Option<String> {
     (!is_proxied).then(|| certificate.common_name.clone())
 }
 
+/// The result of looking up the path of a call.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    pub method: Method,
+    /// The member is out of service for this RPC. Always false for peers.
+    pub is_refused: bool,
+}
+
 /// gRPC services behind authentication.
 ///
 /// While authentication is enabled, handlers receive the [`Caller`] as a request extension. Key permissions are checked where
@@ -202,10 +217,14 @@ impl AuthInterceptor {
         }
     }
 
-    /// See [`is_out_of_service_for`](rpc::metadata::is_out_of_service_for). Always false for peers.
-    pub(crate) fn is_out_of_service_for(&self, path: &str) -> bool {
+    /// Looks up the RPC at `path`, and decides whether this member serves it.
+    pub(crate) fn route(&self, path: &str) -> Route {
+        let method = table::method_at(path);
         let authenticator = self.authenticator.as_ref();
-        authenticator.is_some_and(|it| rpc::metadata::is_out_of_service_for(&it.core, path))
+        Route {
+            method,
+            is_refused: authenticator.is_some_and(|it| is_out_of_service_for(&it.core, method)),
+        }
     }
 
     /// Resolves when a client's connection must close, because this member is out of service. Never resolves for peers.
@@ -217,8 +236,8 @@ impl AuthInterceptor {
     }
 
     /// Authorizes a call and passes it to its service.
-    pub fn dispatch(&self, request: Request<Body>) -> ResponseFuture {
-        if self.is_out_of_service_for(request.uri().path()) {
+    pub(crate) fn dispatch(&self, route: Route, request: Request<Body>) -> ResponseFuture {
+        if route.is_refused {
             let refusal = Status::from(RpcError::RefusedOutOfService);
             return Box::pin(std::future::ready(Ok(refusal.into_http())));
         }
@@ -231,7 +250,7 @@ impl AuthInterceptor {
         let (authenticator, routes) = (authenticator.clone(), Arc::clone(&self.routes));
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
-            match authenticator.authorize(&mut parts).await {
+            match authenticator.authorize(route.method, &mut parts).await {
                 Ok(caller) => parts.extensions.insert(caller),
                 Err(refusal) => return Ok(Status::from(refusal).into_http()),
             };
@@ -251,7 +270,7 @@ impl Service<Request<Body>> for AuthInterceptor {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.dispatch(request)
+        self.dispatch(self.route(request.uri().path()), request)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::field_limits;
 use crate::rpc::header;
+use crate::rpc::table::cluster as rpcs;
 
 pub(super) struct Cluster {
     rpc: Context,
@@ -45,7 +46,7 @@ impl pb::cluster_server::Cluster for Cluster {
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let core = &self.rpc.core;
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::MemberList>(&request)?;
         if request.into_inner().linearizable {
             core.read_barrier().await.map_err(RpcError::from)?;
         }
@@ -60,7 +61,7 @@ impl pb::cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::MemberAdd>(&request)?;
         let request = request.into_inner();
         let peer_ur_ls = peer_urls(&request.peer_ur_ls)?;
         // The ID is chosen once here, so that the leader and all retries refer to the same member.
@@ -83,7 +84,7 @@ impl pb::cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::MemberRemove>(&request)?;
         let members = self
             .change(&caller, Kind::Remove(request.get_ref().id))
             .await?;
@@ -97,7 +98,7 @@ impl pb::cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::MemberUpdate>(&request)?;
         let request = request.get_ref();
         let member = pb::Member {
             id: request.id,
@@ -115,7 +116,7 @@ impl pb::cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::MemberPromote>(&request)?;
         let members = self
             .change(&caller, Kind::Promote(request.get_ref().id))
             .await?;

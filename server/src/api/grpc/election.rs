@@ -17,6 +17,7 @@ use crate::coordination::locks::wait_queue;
 use crate::core::admission::txn_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
+use crate::rpc::table::election as rpcs;
 use crate::rpc::validate::wait_queue_name;
 use crate::rpc::{header, metadata};
 
@@ -87,7 +88,7 @@ impl pb::election_server::Election for Election {
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
         let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit(&request)?;
+        let caller = self.coordinator.rpc.admit::<rpcs::Campaign>(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.get_ref();
         wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
         let value = Some(value.clone());
@@ -121,7 +122,7 @@ impl pb::election_server::Election for Election {
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
         let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit(&request)?;
+        let caller = self.coordinator.rpc.admit::<rpcs::Proclaim>(&request)?;
         let put = self.put(&caller, request.into_inner()).await;
         let revision = put.map_err(RpcError::into_wrapped_status)?;
         Ok(Response::new(pb::ProclaimResponse {
@@ -133,7 +134,7 @@ impl pb::election_server::Election for Election {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<pb::LeaderResponse>, Status> {
-        let caller = self.coordinator.rpc.admit(&request)?;
+        let caller = self.coordinator.rpc.admit::<rpcs::Leader>(&request)?;
         let name = &request.get_ref().name;
         wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
         let first = self.first(&caller, name).await;
@@ -147,7 +148,7 @@ impl pb::election_server::Election for Election {
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Leaders>, Status> {
         let core = self.coordinator.core();
-        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let caller = self.coordinator.rpc.admit::<rpcs::Observe>(&request)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let name = &request.get_ref().name;
         wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
@@ -164,7 +165,7 @@ impl pb::election_server::Election for Election {
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {
         let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit(&request)?;
+        let caller = self.coordinator.rpc.admit::<rpcs::Resign>(&request)?;
         let delete = self.delete(&caller, request.into_inner().leader).await;
         let revision = delete.map_err(RpcError::into_wrapped_status)?;
         Ok(Response::new(pb::ResignResponse {

@@ -18,7 +18,8 @@ use crate::core::overload::Reservation;
 use crate::core::scan::{self, ScanError};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
-use crate::rpc::{field_limits, header, metadata, validate};
+use crate::rpc::table::kv as rpcs;
+use crate::rpc::{field_limits, header, validate};
 
 /// Number of key-value pairs in the first message of a streamed range.
 const STREAM_FIRST_PAIRS: usize = 10;
@@ -41,14 +42,6 @@ impl Kv {
                 |success| histogram!("etcd_server_range_duration_seconds", "success" => success),
             ),
         }
-    }
-
-    /// Admits a write and attaches its idempotency key, if any.
-    fn admit<T: 'static>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
-        Ok(Caller {
-            retry_id: metadata::request_id(request.metadata())?,
-            ..self.rpc.admit(request)?
-        })
     }
 
     async fn read(
@@ -130,12 +123,7 @@ impl pb::kv_server::Kv for Kv {
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<pb::RangeResponse>, Status> {
         let core = &self.rpc.core;
-        let call = if request.get_ref().serializable {
-            metadata::Call::UnaryOnLearner
-        } else {
-            metadata::Call::Unary
-        };
-        let caller = metadata::admit(core, &request, call)?;
+        let caller = self.rpc.admit::<rpcs::Range>(&request)?;
         let request = request.into_inner();
         validate::range(&request)?;
         if !is_brief(&request) {
@@ -157,8 +145,7 @@ impl pb::kv_server::Kv for Kv {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let core = &self.rpc.core;
-        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let caller = self.rpc.admit::<rpcs::RangeStream>(&request)?;
         let request = request.into_inner();
         validate::range_stream(&request)?;
         let (response, reservation) = self.read(&caller, &request).await?;
@@ -171,7 +158,7 @@ impl pb::kv_server::Kv for Kv {
         &self,
         request: Request<pb::PutRequest>,
     ) -> Result<Response<pb::PutResponse>, Status> {
-        let caller = self.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::Put>(&request)?;
         field_limits::put(request.get_ref()).map_err(RpcError::from)?;
         let response = self.rpc.write(&caller, request.into_inner()).await?;
         Ok(Response::new(response))
@@ -181,7 +168,7 @@ impl pb::kv_server::Kv for Kv {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let caller = self.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::DeleteRange>(&request)?;
         let response = self.rpc.write(&caller, request.into_inner()).await?;
         let reservation = self.rpc.core.charge_response(response.encoded_len());
         Ok(respond(response, reservation))
@@ -191,7 +178,7 @@ impl pb::kv_server::Kv for Kv {
         &self,
         request: Request<pb::TxnRequest>,
     ) -> Result<Response<pb::TxnResponse>, Status> {
-        let caller = self.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::Txn>(&request)?;
         let request = request.into_inner();
         if !caller.retry_id.is_empty() && reads_history(&request) {
             return Err(RpcError::RetryReadsHistory.into());
@@ -219,7 +206,7 @@ impl pb::kv_server::Kv for Kv {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::Compact>(&request)?;
         let request = request.into_inner();
         let response = self.rpc.write(&caller, request).await?;
         if request.physical {

@@ -10,6 +10,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
+use crate::rpc::table::lease as rpcs;
 use crate::rpc::{header, metadata};
 
 /// Maximum number of renewals in a batch.
@@ -35,7 +36,7 @@ impl pb::lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::LeaseGrant>(&request)?;
         let response = self.rpc.grant(&caller, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -44,7 +45,7 @@ impl pb::lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::LeaseRevoke>(&request)?;
         let response = self.rpc.write(&caller, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -57,7 +58,7 @@ impl pb::lease_server::Lease for Lease {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAlives>, Status> {
         let core = &self.rpc.core;
-        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let caller = self.rpc.admit::<rpcs::LeaseKeepAlive>(&request)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let (rpc, caller) = (Arc::new(self.rpc.clone()), Arc::new(caller));
         let renewals = request
@@ -75,7 +76,7 @@ impl pb::lease_server::Lease for Lease {
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let core = &self.rpc.core;
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::LeaseTimeToLive>(&request)?;
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let remaining = self.rpc.remaining(id).await?;
         core.read_barrier().await.map_err(RpcError::from)?;
@@ -115,7 +116,7 @@ impl pb::lease_server::Lease for Lease {
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let Context { core, lessor, .. } = &self.rpc;
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::LeaseLeases>(&request)?;
         let ids: Vec<i64> = match lessor.by_deadline() {
             Some(ids) => ids,
             None => core.state().read().lease_ids().collect(),

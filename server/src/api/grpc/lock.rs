@@ -15,6 +15,7 @@ use crate::coordination::locks::metrics::Kind;
 
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
+use crate::rpc::table::lock as rpcs;
 use crate::rpc::validate::wait_queue_name;
 
 /// The `Lock` service.
@@ -98,7 +99,7 @@ impl pb::lock_server::Lock for Lock {
         request: Request<pb::LockRequest>,
     ) -> Result<Response<pb::LockResponse>, Status> {
         let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit(&request)?;
+        let caller = self.coordinator.rpc.admit::<rpcs::Lock>(&request)?;
         let pb::LockRequest { name, lease } = request.get_ref();
         wait_queue_name(name, Recipe::Lock, Interface::Etcd)?;
         let held = self
@@ -118,7 +119,7 @@ impl pb::lock_server::Lock for Lock {
         request: Request<pb::UnlockRequest>,
     ) -> Result<Response<pb::UnlockResponse>, Status> {
         let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit(&request)?;
+        let caller = self.coordinator.rpc.admit::<rpcs::Unlock>(&request)?;
         let pb::UnlockRequest { key } = request.into_inner();
         let revision = self
             .unlock(&caller, &key)

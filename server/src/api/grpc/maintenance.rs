@@ -16,7 +16,8 @@ use crate::core::TransferError;
 use crate::core::scan;
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
-use crate::rpc::{header, metadata};
+use crate::rpc::header;
+use crate::rpc::table::maintenance as rpcs;
 
 pub(super) struct Maintenance {
     rpc: Context,
@@ -52,7 +53,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
         let core = &self.rpc.core;
-        metadata::admit(core, &request, metadata::Call::UnaryOnLearner)?;
+        self.rpc.admit::<rpcs::Status>(&request)?;
         let raft = core.raft_status();
         let (revision, in_use, alarms, version, level) = {
             let state = core.state().read();
@@ -104,7 +105,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         request: Request<pb::AlarmRequest>,
     ) -> Result<Response<pb::AlarmResponse>, Status> {
         let core = &self.rpc.core;
-        let caller = self.rpc.admit(&request)?;
+        let caller = self.rpc.admit::<rpcs::Alarm>(&request)?;
         let request = request.into_inner();
         if request.action == AlarmAction::Get as i32 {
             core.read_barrier().await.map_err(RpcError::from)?;
@@ -137,7 +138,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         let core = self.rpc.core.clone();
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::Defragment>(&request)?;
         let compacted = core.state().read().compact_revision();
         self.rpc.compactor.try_wait_removed(compacted).await;
         match core.reclaim().await {
@@ -157,7 +158,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::HashRequest>,
     ) -> Result<Response<pb::HashResponse>, Status> {
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::Hash>(&request)?;
         let started = Instant::now();
         let pb::HashKvResponse { header, hash, .. } = self.hash(0).await?;
         histogram!("etcd_mvcc_hash_duration_seconds").record(started.elapsed());
@@ -168,7 +169,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::HashKvRequest>,
     ) -> Result<Response<pb::HashKvResponse>, Status> {
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::HashKV>(&request)?;
         let started = Instant::now();
         let response = self.hash(request.into_inner().revision).await?;
         histogram!("etcd_mvcc_hash_rev_duration_seconds").record(started.elapsed());
@@ -180,7 +181,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
         let core = &self.rpc.core;
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::MoveLeader>(&request)?;
         let target = request.into_inner().target_id;
         if !core.is_leader() {
             return Err(RpcError::NotLeader.into());
@@ -213,7 +214,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let core = &self.rpc.core;
-        metadata::admit(core, &request, metadata::Call::StreamOnLearner)?;
+        self.rpc.admit::<rpcs::Snapshot>(&request)?;
         // Otherwise the snapshot would include space for rows that compaction is about to remove.
         let compacted = core.state().read().compact_revision();
         self.rpc.compactor.try_wait_removed(compacted).await;
@@ -227,7 +228,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         request: Request<pb::DowngradeRequest>,
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
         let core = &self.rpc.core;
-        self.rpc.admit(&request)?;
+        self.rpc.admit::<rpcs::Downgrade>(&request)?;
         let request = request.into_inner();
         let action = DowngradeAction::try_from(request.action);
         let action = action.map_err(|_| RpcError::UnknownMethod)?;

@@ -6,7 +6,6 @@
 mod auth;
 mod auth_interceptor;
 mod baton;
-mod capabilities;
 mod cluster;
 mod election;
 mod health;
@@ -40,6 +39,7 @@ use crate::coordination::inspect::monitoring::ProcessInfo;
 use crate::core::Core;
 use crate::rpc::{Context, Limits};
 
+pub(crate) use auth_interceptor::Route;
 pub use auth_interceptor::{AuthInterceptor, Authenticator};
 pub use routes::Routes;
 

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use tower::BoxError;
 
 use super::header;
-use crate::api::grpc::AuthInterceptor;
+use crate::api::grpc::{AuthInterceptor, Route};
 use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
@@ -26,29 +26,6 @@ const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
 const UNIMPLEMENTED: &str = "12";
 
-/// Whether a call must keep running while a heavy entry holds the state lock: lease renewals and peer traffic. These calls must
-/// read the state only in [`pausable`](core_thread::pausable) futures.
-fn is_urgent(path: &str) -> bool {
-    matches!(
-        path,
-        "/etcdserverpb.Lease/LeaseKeepAlive"
-            | "/baton.v1.Baton/Hold"
-            | "/baton.v1.Baton/ExtendJobs"
-            | "/baton.v1.Baton/RenewSession"
-    ) || path.starts_with("/baton.peer.")
-}
-
-/// Whether a unary call waits for as long as its client asks, so that its duration says nothing about the member.
-fn is_long_poll(path: &str) -> bool {
-    matches!(
-        path,
-        "/baton.v1.Baton/AcquireRate"
-            | "/baton.v1.Baton/NextJobs"
-            | "/baton.v1.Baton/SyncShards"
-            | "/baton.v1.Baton/TakeJobs"
-    )
-}
-
 /// Dispatches a call to its service.
 ///
 /// Not an `async fn`: that would keep its arguments in memory for the whole call.
@@ -56,13 +33,15 @@ pub(super) fn answer<B>(
     routes: &AuthInterceptor,
     calls: &Calls,
     slow_call: Option<Duration>,
+    route: Route,
     request: Request<B>,
 ) -> impl Future<Output = Response<Counted>> + Send + use<B>
 where
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
 {
     let path = request.uri().path();
-    let is_urgent = is_urgent(path);
+    let is_urgent = route.method.is_urgent;
+    let slow_call = slow_call.filter(|_| !route.method.is_long_poll);
     let call = calls.start(path, header(request.headers(), CLIENT_API_VERSION));
     let unknown = call.is_none().then(|| unknown_method(calls, path));
     let timeout = header(request.headers(), TIMEOUT).and_then(parse_timeout);
@@ -75,8 +54,8 @@ where
         })
     });
     let answered = match is_urgent {
-        true => Either::Left(routes.dispatch(request)),
-        false => Either::Right(core_thread::pausable(routes.dispatch(request))),
+        true => Either::Left(routes.dispatch(route, request)),
+        false => Either::Right(core_thread::pausable(routes.dispatch(route, request))),
     };
     let answered = match timeout {
         None => Either::Left(answered),
@@ -294,7 +273,6 @@ impl Counted {
         call.finish(code);
         if let (Some(limit), Some(took)) = (self.slow_call, call.unary_time())
             && took > limit
-            && !is_long_poll(call.path())
         {
             tracing::warn!(
                 method = call.path(),

@@ -38,7 +38,7 @@ use tokio::sync::{mpsc, watch};
 use tonic::Status;
 use tower::BoxError;
 
-use super::grpc::AuthInterceptor;
+use super::grpc::{AuthInterceptor, Route};
 use super::http::{CallError, Encrypted, Handler, Paths, RequestBody, UpgradeGuard, is_rpc_path};
 pub use crate::auth::ClientCertificate;
 use crate::base::ack_timeout::AckTimeout;
@@ -349,11 +349,12 @@ where
     let slot = Arc::new(slot);
     let is_closing = closing.clone();
     let service = service_fn(|mut request| {
-        placement.expect(is_brief(&request));
+        let route = is_grpc(&request).then(|| handlers.routes.route(request.uri().path()));
+        placement.expect(route.is_some_and(|route| route.method.is_brief));
         if let Some(certificate) = &certificate {
             request.extensions_mut().insert(certificate.clone());
         }
-        if is_encrypted && !is_grpc(&request) {
+        if is_encrypted && route.is_none() {
             request.extensions_mut().insert(Encrypted);
         }
         if request.headers().contains_key(UPGRADE) {
@@ -363,9 +364,7 @@ where
                 .insert(UpgradeGuard(Arc::new(held)));
         }
         // REFUSED_STREAM tells the client that the call was not executed and is safe to retry elsewhere.
-        let is_refused =
-            *is_closing.borrow() || handlers.routes.is_out_of_service_for(request.uri().path());
-        if is_refused && is_grpc(&request) {
+        if route.is_some_and(|route| route.is_refused || *is_closing.borrow()) {
             let refusal = h2::Error::from(h2::Reason::REFUSED_STREAM);
             return Either::Left(ready(Err(refusal)));
         }
@@ -373,7 +372,7 @@ where
         let call = slot.begin_call();
         let answer = match slot.is_monitoring_only() && !is_for_monitoring(&request) {
             true => Either::Left(ready(refuse(&request))),
-            false => Either::Right(answer(protocols, &handlers, request)),
+            false => Either::Right(answer(protocols, &handlers, route, request)),
         };
         Either::Right(answer.map(move |mut answer| {
             let reservation = answer.extensions_mut().remove::<Reservation>();
@@ -424,9 +423,11 @@ fn refuse(request: &Request<Incoming>) -> Response<Content> {
     refusal
 }
 
+/// Passes a request to its handler. Only a gRPC call has a `route`.
 fn answer(
     protocols: Protocols,
     handlers: &Handlers,
+    route: Option<Route>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<Content>> + Send + use<> {
     let (paths, is_grpc_served) = match protocols {
@@ -434,14 +435,14 @@ fn answer(
         Protocols::Grpc => (None, true),
         Protocols::Http(paths) => (Some(paths), false),
     };
-    if is_grpc_served && is_grpc(&request) {
+    if is_grpc_served && let Some(route) = route {
         let Handlers {
             routes,
             calls,
             slow_call,
             ..
         } = handlers;
-        let answer = grpc::answer(routes, calls, *slow_call, request);
+        let answer = grpc::answer(routes, calls, *slow_call, route, request);
         return Either::Left(answer.map(|answer| answer.map(Content::Grpc)));
     }
     let answer = match paths {
@@ -465,7 +466,8 @@ pub async fn answer_grpc<B>(
 where
     B: hyper::body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
 {
-    grpc::answer(&routes, calls, slow_call, request).await
+    let route = routes.route(request.uri().path());
+    grpc::answer(&routes, calls, slow_call, route, request).await
 }
 
 fn is_grpc(request: &Request<Incoming>) -> bool {
@@ -474,28 +476,6 @@ fn is_grpc(request: &Request<Incoming>) -> bool {
             .headers()
             .get(http::header::CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
-
-/// Whether a call is normally fast enough to run on the core thread. If it turns out to be expensive, its handler
-/// [leaves](crate::base::core_thread::leave) that thread.
-fn is_brief(request: &Request<Incoming>) -> bool {
-    is_grpc(request)
-        && matches!(
-            request.uri().path(),
-            "/etcdserverpb.KV/Range"
-                | "/etcdserverpb.KV/Put"
-                | "/etcdserverpb.KV/DeleteRange"
-                | "/etcdserverpb.KV/Txn"
-                | "/etcdserverpb.Lease/LeaseGrant"
-                | "/etcdserverpb.Lease/LeaseRevoke"
-                | "/etcdserverpb.Lease/LeaseKeepAlive"
-                | "/v3lockpb.Lock/Lock"
-                | "/v3lockpb.Lock/Unlock"
-                | "/v3electionpb.Election/Campaign"
-                | "/v3electionpb.Election/Proclaim"
-                | "/v3electionpb.Election/Leader"
-                | "/v3electionpb.Election/Resign"
-        )
 }
 
 /// Whether a monitoring-only connection may make this request: a gRPC health check, or a GET without an upgrade.

@@ -14,7 +14,8 @@ use tonic::{Code, Request, Status};
 use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
-use crate::rpc::{field_limits, metadata};
+use crate::rpc::metadata;
+use crate::rpc::row::{Deduplication, Rpc};
 
 /// Attaches the note that is remembered with a write. Usually the note is the call's response.
 pub(crate) fn with_note<'a>(caller: &'a Caller, note: &impl Message) -> Cow<'a, Caller> {
@@ -51,26 +52,31 @@ pub(crate) fn after_partial_effect(error: RpcError) -> RpcError {
 }
 
 impl Coordinator {
-    /// Admits a write that may have a request ID. `what` distinguishes RPCs whose requests have the same encoding.
-    pub(crate) fn admit_write<T: Message + 'static>(
+    /// Admits a call of `baton.v1` as its row says. The caller of a deduplicated call carries the request ID and a fingerprint.
+    pub(crate) fn admit<R: Rpc<Request: Message>>(
         &self,
-        what: &str,
-        request: Request<T>,
-    ) -> Result<(Caller, T), RpcError> {
-        let mut caller = self.rpc.admit(&request)?;
-        if !planted(Mutant::CallRepeated) {
+        request: &mut Request<R::Request>,
+    ) -> Result<Caller, RpcError> {
+        if R::ROW.requires_leader {
+            metadata::require_leader(request.metadata_mut());
+        }
+        let mut caller = self.rpc.admit::<R>(request)?;
+        if R::ROW.deduplication != Deduplication::None && !planted(Mutant::CallRepeated) {
             caller.retry_id = metadata::request_id(request.metadata())?;
         }
-        let request = request.into_inner();
-        field_limits::write(&request)?;
+        let request = request.get_ref();
+        (R::ROW.check_limits)(request)?;
         if !caller.retry_id.is_empty() {
-            let asked = crc32c::crc32c(what.as_bytes());
+            // A retry may reach a member of another version, so the fingerprint must never change. The name distinguishes RPCs
+            // whose requests have the same encoding.
+            let encode = R::ROW.fingerprint.unwrap_or(Message::encode_to_vec);
+            let name = crc32c::crc32c(R::NAME.as_bytes());
             caller.call = Some(Call {
-                asked: crc32c::crc32c_append(asked, &request.encode_to_vec()),
+                asked: crc32c::crc32c_append(name, &encode(request)),
                 note: Bytes::new(),
             });
         }
-        Ok((caller, request))
+        Ok(caller)
     }
 
     /// Runs `work` unless the call is a retry, in which case the remembered [note](with_note) is the response.

@@ -18,7 +18,7 @@ use crate::rpc::error::RpcError;
 /// Returns the hash of a request's token, or empty bytes if the request has none.
 pub(crate) fn token_hash<T>(request: &Request<T>) -> Bytes {
     let token = request.extensions().get::<PresentedToken>();
-    token.map(PresentedToken::hash).unwrap_or_default()
+    token.map_or_else(Bytes::new, |token| Bytes::copy_from_slice(token.hash()))
 }
 
 /// Rejects a call on a session that another user has opened, and an expired token of another session.
@@ -33,7 +33,7 @@ pub(crate) fn authorize<T>(
     let view = coordinator.core().lease_view();
     let binding = view.binding(lease).unwrap_or_default();
     let token = request.extensions().get::<PresentedToken>();
-    if token.is_some_and(|token| token.is_expired && token.hash() != binding.token_hash) {
+    if token.is_some_and(|token| token.is_expired && binding.token_hash != token.hash()) {
         return Err(RpcError::InvalidAuthToken);
     }
     if binding.is_owner && binding.user != caller.user {

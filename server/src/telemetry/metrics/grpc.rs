@@ -1,11 +1,13 @@
 //! gRPC call metrics by method and status code.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use baton_proto::RPCS;
 use metrics::{Counter, Histogram};
 use parking_lot::RwLock;
+use prost::Message;
+use prost_reflect::prost_types::FileDescriptorSet;
 use tokio::time::Instant;
 
 /// Names of gRPC's codes, by number.
@@ -40,31 +42,24 @@ const UNARY: &str = "unary";
 const SERVER_STREAM: &str = "server_stream";
 const BIDI_STREAM: &str = "bidi_stream";
 
-/// The streaming RPCs. All others are unary.
-const STREAMS: &[(&str, &str)] = &[
-    ("/baton.v1.Baton/Follow", SERVER_STREAM),
-    ("/baton.v1.Baton/Hold", SERVER_STREAM),
-    ("/baton.v1.Baton/ObserveElection", SERVER_STREAM),
-    ("/baton.v1.Baton/WaitAtBarrier", SERVER_STREAM),
-    ("/baton.v1.Baton/WaitAtLatch", SERVER_STREAM),
-    ("/baton.v1.Baton/WatchGroup", SERVER_STREAM),
-    ("/baton.v1.Baton/WatchGroupChanges", SERVER_STREAM),
-    ("/baton.v1.Baton/WatchService", SERVER_STREAM),
-    ("/baton.v1.Baton/WatchServiceChanges", SERVER_STREAM),
-    ("/baton.v1.Baton/WatchSession", SERVER_STREAM),
-    ("/baton.v1.Baton/WatchShardOwners", SERVER_STREAM),
-    ("/etcdserverpb.KV/RangeStream", SERVER_STREAM),
-    ("/etcdserverpb.Lease/LeaseKeepAlive", BIDI_STREAM),
-    ("/etcdserverpb.Maintenance/Snapshot", SERVER_STREAM),
-    ("/etcdserverpb.Watch/Watch", BIDI_STREAM),
-    ("/grpc.health.v1.Health/Watch", SERVER_STREAM),
-    ("/v3electionpb.Election/Observe", SERVER_STREAM),
-];
+/// The type of each streaming RPC, by path. All others are unary.
+static STREAMS: LazyLock<BTreeMap<String, &str>> = LazyLock::new(|| {
+    let descriptors = FileDescriptorSet::decode(baton_proto::DESCRIPTORS).expect("descriptors");
+    let mut streams = BTreeMap::from([(HEALTH_WATCH.to_owned(), SERVER_STREAM)]);
+    for file in &descriptors.file {
+        for service in &file.service {
+            for method in service.method.iter().filter(|it| it.server_streaming()) {
+                let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
+                let is_bidi = method.client_streaming();
+                streams.insert(path, if is_bidi { BIDI_STREAM } else { SERVER_STREAM });
+            }
+        }
+    }
+    streams
+});
+const HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
 /// The methods of the standard gRPC health service.
-const HEALTH: &[&str] = &[
-    "/grpc.health.v1.Health/Check",
-    "/grpc.health.v1.Health/Watch",
-];
+const HEALTH: &[&str] = &["/grpc.health.v1.Health/Check", HEALTH_WATCH];
 
 /// The series of every method. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -177,8 +172,7 @@ impl Version {
 impl Method {
     fn new(path: &'static str, extensive: bool) -> Self {
         let (service, name) = path[1..].split_once('/').unwrap_or_default();
-        let stream = STREAMS.iter().find(|(stream, _)| *stream == path);
-        let kind = stream.map_or(UNARY, |(_, kind)| kind);
+        let kind = STREAMS.get(path).copied().unwrap_or(UNARY);
         let counter = |metric: &'static str| {
             let counter = metrics::counter!(
                 metric,
@@ -301,13 +295,12 @@ mod tests {
         for service in pool.services() {
             for method in service.methods() {
                 let path = format!("/{}/{}", service.full_name(), method.name());
-                let stream = STREAMS.iter().find(|(stream, _)| *stream == path);
                 let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
                     (false, false) => None,
                     (false, true) => Some(SERVER_STREAM),
                     _ => Some(BIDI_STREAM),
                 };
-                assert_eq!(stream.map(|(_, kind)| *kind), kind, "{path}");
+                assert_eq!(STREAMS.get(&path).copied(), kind, "{path}");
             }
         }
     }

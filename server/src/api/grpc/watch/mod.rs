@@ -14,6 +14,7 @@ use futures_util::{Stream, stream};
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::rpc::table::watch as rpcs;
 use crate::rpc::{self, metadata};
 use codec::{Frame, WatchCodec};
 use session::Session;
@@ -40,7 +41,7 @@ impl WatchServer {
 
     fn open(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Frames>, Status> {
         let core = &self.rpc.core;
-        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let caller = self.rpc.admit::<rpcs::Watch>(&request)?;
         let requires_leader = metadata::requires_leader(request.metadata());
         // Jitter keeps streams that opened together from reporting progress at the same time.
         let interval = self.rpc.limits.watch_progress_interval;

@@ -1,13 +1,15 @@
 //! The GetCapabilities RPC.
 
 use baton_proto::HTTP_PATHS;
+use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 
 use crate::base::feature_level::{
     self, WITH_CALLS, WITH_GUARDS, WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSIONS,
 };
 use crate::config::BATON_VERSION;
-use crate::rpc::Context;
+use crate::coordination::Coordinator;
+use crate::rpc::error::RpcError;
 
 /// Each feature, in alphabetical order, with the cluster feature level that it needs. 0 means that it depends only on this member.
 const FEATURES: [(&str, u32); 16] = [
@@ -30,18 +32,23 @@ const FEATURES: [(&str, u32); 16] = [
 ];
 
 /// Returns what this member and its cluster support, according to this member's state.
-pub(super) fn of(rpc: &Context) -> pb::Capabilities {
+pub(super) async fn get(
+    coordinator: &Coordinator,
+    _: &Caller,
+    _: pb::GetCapabilitiesRequest,
+) -> Result<pb::Capabilities, RpcError> {
+    let rpc = &coordinator.rpc;
     let level = feature_level::of_cluster(&rpc.core.state().read());
     let paths = HTTP_PATHS.iter().map(|(path, _)| *path);
     let paths = paths.filter(|path| path.starts_with("/v1/"));
-    pb::Capabilities {
+    Ok(pb::Capabilities {
         version: BATON_VERSION.to_owned(),
         features: features_at(level).map(str::to_owned).collect(),
         paths: paths.map(str::to_owned).collect(),
         min_ttl_ms: u32::try_from(rpc.limits.min_hold_ttl.as_millis()).unwrap_or(u32::MAX),
         max_request_bytes: rpc.limits.max_request_bytes as u64,
         cluster_incarnation: rpc.core.incarnation().id,
-    }
+    })
 }
 
 fn features_at(level: u32) -> impl Iterator<Item = &'static str> {

@@ -1,0 +1,12 @@
+//! The handler that follows a configuration.
+
+use baton_proto::v1 as pb;
+
+use super::stream::{Call, Streamed, serve};
+use crate::coordination::config;
+
+pub(super) fn follow(call: Call, request: pb::FollowRequest) -> Streamed<pb::FollowResponse> {
+    serve!(call, |coordinator, caller, responses| {
+        config::follow(coordinator, caller, &request.prefix, responses)
+    })
+}

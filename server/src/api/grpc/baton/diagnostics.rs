@@ -1,0 +1,15 @@
+//! The GetDiagnostics RPC.
+
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+
+use crate::coordination::Coordinator;
+use crate::rpc::error::RpcError;
+
+pub(super) async fn get(
+    coordinator: &Coordinator,
+    _: &Caller,
+    _: pb::GetDiagnosticsRequest,
+) -> Result<pb::Diagnostics, RpcError> {
+    Ok(coordinator.diagnostics().await)
+}

@@ -1,0 +1,61 @@
+//! Generates the methods of the service. Each method admits its call as the RPC's row says, so a handler cannot skip a step.
+//!
+//! | Kind | Handler |
+//! | --- | --- |
+//! | `unary` | `async fn(&Coordinator, &Caller, T) -> Result<U, RpcError>` |
+//! | `stream` | `fn(Call, T) -> Streamed<U>`; see [`stream`](super::stream) |
+//! | `raw` | `async fn(&Coordinator, Caller, Request<T>) -> Result<Response<U>, RpcError>`, for metadata and extensions |
+
+/// Implements the service from lines of the form `kind method(Row) -> Response = handler;`. A streaming RPC also names its
+/// associated type, with `as`.
+macro_rules! service {
+    ($($kind:ident $method:ident($rpc:ident) -> $response:ty $(as $stream:ident)? = $handler:path;)*) => {
+        use tonic::{Request, Response, Status};
+
+        use crate::rpc::row::{Deduplication, Rpc};
+        use crate::rpc::table::baton as rpcs;
+
+        #[tonic::async_trait]
+        impl pb::baton_server::Baton for Baton {$(
+            $(type $stream = $response;)?
+
+            async fn $method(
+                &self,
+                mut request: Request<<rpcs::$rpc as Rpc>::Request>,
+            ) -> Result<Response<$response>, Status> {
+                const IS_REPLAYED: bool = matches!(rpcs::$rpc::ROW.deduplication, Deduplication::Replay);
+                let coordinator = &self.coordinator;
+                let caller = coordinator.admit::<rpcs::$rpc>(&mut request)?;
+                Ok(dispatch::$kind!($handler, coordinator, caller, request, IS_REPLAYED))
+            }
+        )*}
+    };
+}
+
+macro_rules! unary {
+    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $is_replayed:ident) => {{
+        // Pinned here, so that the future of a call has space for the handler only once.
+        let work = std::pin::pin!($handler($coordinator, &$caller, $request.into_inner()));
+        Response::new(match $is_replayed {
+            true => $coordinator.deduplicate(&$caller, work).await?,
+            false => work.await?,
+        })
+    }};
+}
+
+macro_rules! stream {
+    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $is_replayed:ident) => {{
+        const _: () = assert!(!$is_replayed, "only a unary handler can be replayed");
+        let call = stream::Call::new($coordinator, $caller, $request.metadata());
+        $handler(call, $request.into_inner())?
+    }};
+}
+
+macro_rules! raw {
+    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $is_replayed:ident) => {{
+        const _: () = assert!(!$is_replayed, "only a unary handler can be replayed");
+        $handler($coordinator, $caller, $request).await?
+    }};
+}
+
+pub(super) use {raw, service, stream, unary};

@@ -1,0 +1,91 @@
+//! Handlers for sessions and holds.
+
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use tokio::sync::mpsc;
+use tonic::{Request, Response};
+
+use super::stream::{Call, RESPONSE_BUFFER, Streamed, serve};
+use crate::base::ack_timeout::AckTimeout;
+use crate::base::core_thread::pausable;
+use crate::coordination::Coordinator;
+use crate::coordination::sessions::hold::Hold;
+use crate::coordination::sessions::{self, binding};
+use crate::rpc::error::RpcError;
+use crate::rpc::metadata;
+
+pub(super) async fn open(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::OpenSessionRequest>,
+) -> Result<Response<pb::OpenSessionResponse>, RpcError> {
+    let token = binding::token_hash(&request);
+    let response = sessions::open(coordinator, &caller, token, request.into_inner()).await?;
+    Ok(Response::new(response))
+}
+
+pub(super) async fn renew(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::RenewSessionRequest>,
+) -> Result<Response<pb::RenewSessionResponse>, RpcError> {
+    binding::authorize(coordinator, &request, request.get_ref().session)?;
+    let token = binding::token_hash(&request);
+    let response = sessions::renew(coordinator, &caller, token, request.into_inner()).await?;
+    Ok(Response::new(response))
+}
+
+pub(super) async fn close(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::CloseSessionRequest>,
+) -> Result<Response<pb::CloseSessionResponse>, RpcError> {
+    binding::authorize(coordinator, &request, request.get_ref().session)?;
+    let response = sessions::close(coordinator, &caller, request.into_inner()).await?;
+    Ok(Response::new(response))
+}
+
+pub(super) async fn watch(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::WatchSessionRequest>,
+) -> Streamed<pb::WatchSessionResponse> {
+    binding::authorize(coordinator, &request, request.get_ref().session)?;
+    let call = Call::new(coordinator, caller, request.metadata());
+    let request = request.into_inner();
+    serve!(call, |coordinator, caller, responses| {
+        sessions::watch(coordinator, caller, request, responses)
+    })
+}
+
+pub(super) async fn release(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::ReleaseHoldRequest>,
+) -> Result<Response<pb::ReleaseHoldResponse>, RpcError> {
+    binding::authorize(coordinator, &request, request.get_ref().session)?;
+    let response = sessions::release(coordinator, &caller, request.into_inner()).await?;
+    Ok(Response::new(response))
+}
+
+pub(super) async fn hold(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::HoldRequest>,
+) -> Streamed<pb::HoldResponse> {
+    let requires_leader = metadata::requires_leader(request.metadata());
+    let end = metadata::stream_end(coordinator.core().clone(), requires_leader);
+    // A separate task, so that the lease is revoked again if the call is cancelled during the grant.
+    let opening = tokio::spawn(pausable(Hold::open(
+        coordinator.clone(),
+        caller,
+        request.into_inner(),
+    )));
+    let hold = opening.await.unwrap_or(Err(RpcError::Stopped))?;
+    let ack_timeout = AckTimeout(hold.session.ttl);
+    let (responses, receiver) = mpsc::channel(RESPONSE_BUFFER);
+    tokio::spawn(hold.serve(responses, end));
+    let mut response = Response::new(receiver.into());
+    response.extensions_mut().insert(ack_timeout);
+    Ok(response)
+}

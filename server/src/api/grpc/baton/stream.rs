@@ -1,0 +1,69 @@
+//! Response streams. A handler validates its request, which fails the call before any response, and then calls [`serve`].
+
+use baton_proto::log::Caller;
+use baton_state_machine::State;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataMap;
+use tonic::{Response, Status};
+
+use crate::coordination::Coordinator;
+use crate::rpc::error::RpcError;
+use crate::rpc::metadata;
+
+/// Number of responses that a stream buffers for a slow client.
+pub(super) const RESPONSE_BUFFER: usize = 4;
+
+pub(super) type Stream<T> = ReceiverStream<Result<T, Status>>;
+pub(super) type Streamed<T> = Result<Response<Stream<T>>, RpcError>;
+
+/// An admitted server-streaming call.
+pub(super) struct Call {
+    pub coordinator: Coordinator,
+    pub caller: Caller,
+    requires_leader: bool,
+}
+
+impl Call {
+    pub(super) fn new(coordinator: &Coordinator, caller: Caller, metadata: &MetadataMap) -> Self {
+        Self {
+            coordinator: coordinator.clone(),
+            caller,
+            requires_leader: metadata::requires_leader(metadata),
+        }
+    }
+
+    /// Resolves with the error that must end the stream.
+    pub(super) async fn end(&self) -> RpcError {
+        let core = self.coordinator.core().clone();
+        // Each read checks permissions, but would not notice a user that was deleted and added again.
+        let exists = |state: &State| state.auth().rights(Some(&self.caller)).map(drop);
+        tokio::select! {
+            biased;
+            error = metadata::stream_end(core, self.requires_leader) => error,
+            error = self.coordinator.until_denied(exists) => error,
+        }
+    }
+}
+
+/// Serves a [`Call`] from a task until the client disconnects.
+macro_rules! serve {
+    ($call:expr, |$coordinator:ident, $caller:ident, $responses:ident| $work:expr) => {{
+        let call = $call;
+        let (sender, receiver) = tokio::sync::mpsc::channel(super::stream::RESPONSE_BUFFER);
+        tokio::spawn(crate::base::core_thread::pausable(async move {
+            let ($coordinator, $caller, $responses) = (&call.coordinator, &call.caller, &sender);
+            let ended = tokio::select! {
+                biased;
+                () = sender.closed() => return,
+                error = call.end() => Err(error),
+                ended = $work => ended,
+            };
+            if let Err(error) = ended {
+                let _ = sender.send(Err(error.into())).await;
+            }
+        }));
+        Ok(tonic::Response::new(receiver.into()))
+    }};
+}
+
+pub(super) use serve;

@@ -1,0 +1,227 @@
+//! The properties that a row of the [table of RPCs](super::table) can have.
+
+use baton_recipes_core::priority::Priority;
+
+use super::field_limits::Checked;
+
+/// An RPC, as a type, so that a handler finds its row at compile time.
+pub(crate) trait Rpc {
+    type Request;
+    /// The method's name, without its service.
+    const NAME: &str;
+    const ROW: Row<Self::Request>;
+}
+
+/// The permission that an RPC requires of its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Requirement {
+    /// None: clients use these RPCs to log in.
+    Anonymous,
+    /// Any authenticated user.
+    Authenticated,
+    /// Permissions on the affected keys, checked where those are known: on apply, or on read.
+    KeyPermissions,
+    /// The root role.
+    Root,
+}
+
+/// How a member that is out of service treats an RPC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OutOfService {
+    Refused,
+    /// Served for as long as the member still serves renewals.
+    Renewal,
+    Served,
+}
+
+/// How a retry with the same request ID is kept from taking effect twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Deduplication {
+    /// The request ID is ignored.
+    None,
+    /// The request is proposed as it is, and the state machine recognizes the retry.
+    OnApply,
+    /// The handler deduplicates its writes, and builds the response of a retry.
+    InHandler,
+    /// A retry gets the remembered response, and the handler does not run.
+    Replay,
+}
+
+/// The properties of an RPC that apply before its request is decoded.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Method {
+    pub requirement: Requirement,
+    pub out_of_service: OutOfService,
+    pub accepts_expired_token: bool,
+    pub is_brief: bool,
+    pub is_urgent: bool,
+    pub is_long_poll: bool,
+}
+
+/// The properties of an RPC whose request is a `T`.
+pub(crate) struct Row<T> {
+    pub method: Method,
+    pub skips_admission: bool,
+    pub requires_leader: bool,
+    pub deduplication: Deduplication,
+    pub fingerprint: Option<fn(&T) -> Vec<u8>>,
+    pub priority: fn(&T) -> Option<Priority>,
+    pub is_served_by_learner: fn(&T) -> bool,
+    pub check_limits: fn(&T) -> Checked,
+    is_exempt: fn(&T) -> bool,
+}
+
+impl<T> Row<T> {
+    /// Returns a row without any of the properties below.
+    pub(super) const fn new(requirement: Requirement) -> Self {
+        Self {
+            method: Method {
+                requirement,
+                out_of_service: OutOfService::Refused,
+                accepts_expired_token: false,
+                is_brief: false,
+                is_urgent: false,
+                is_long_poll: false,
+            },
+            skips_admission: false,
+            requires_leader: false,
+            deduplication: Deduplication::None,
+            fingerprint: None,
+            priority: |_| None,
+            is_served_by_learner: |_| false,
+            check_limits: |_| Ok(()),
+            is_exempt: |_| false,
+        }
+    }
+
+    /// Whether a request counts against its user's rate limit. Refusing a renewal could cost a holder its lock, and refusing a
+    /// release would keep the lock from others.
+    pub(super) fn is_rate_limited(&self, request: &T) -> bool {
+        (self.priority)(request).is_none_or(|priority| priority > Priority::Release)
+            && !(self.is_exempt)(request)
+    }
+
+    /// Classifies each request, for load shedding and rate limits. A call without a priority is a read or administration, or its
+    /// priority follows from the transactions that it proposes.
+    pub(super) const fn priority(mut self, of: fn(&T) -> Option<Priority>) -> Self {
+        self.priority = of;
+        self
+    }
+
+    /// Every request has [`Priority::Renewal`].
+    pub(super) const fn renewal(self) -> Self {
+        self.priority(|_| Some(Priority::Renewal))
+    }
+
+    /// Every request has [`Priority::Release`].
+    pub(super) const fn release(self) -> Self {
+        self.priority(|_| Some(Priority::Release))
+    }
+
+    /// Every request has [`Priority::Acquire`].
+    pub(super) const fn acquisition(self) -> Self {
+        self.priority(|_| Some(Priority::Acquire))
+    }
+
+    /// Exempt from the rate limit, although it neither renews nor releases.
+    pub(super) const fn not_rate_limited(self) -> Self {
+        self.not_rate_limited_if(|_| true)
+    }
+
+    /// Like [`not_rate_limited`](Self::not_rate_limited), for some requests.
+    pub(super) const fn not_rate_limited_if(mut self, is_exempt: fn(&T) -> bool) -> Self {
+        self.is_exempt = is_exempt;
+        self
+    }
+
+    /// Normally fast enough to run on the core thread. If a call turns out to be expensive, its handler
+    /// [leaves](crate::base::core_thread::leave) that thread.
+    pub(super) const fn brief(mut self) -> Self {
+        self.method.is_brief = true;
+        self
+    }
+
+    /// Keeps running while a heavy entry holds the state lock. The handler must read the state only in
+    /// [`pausable`](crate::base::core_thread::pausable) futures.
+    pub(super) const fn urgent(mut self) -> Self {
+        self.method.is_urgent = true;
+        self
+    }
+
+    /// Waits for as long as the client asks, so a slow call says nothing about the member and is not logged.
+    pub(super) const fn long_poll(mut self) -> Self {
+        self.method.is_long_poll = true;
+        self
+    }
+
+    /// Accepts the expired token of a live session, because it keeps or ends what the session already holds.
+    pub(super) const fn accepts_expired_token(mut self) -> Self {
+        self.method.accepts_expired_token = true;
+        self
+    }
+
+    /// A member that is out of service still serves it, for operators.
+    pub(super) const fn served_out_of_service(mut self) -> Self {
+        self.method.out_of_service = OutOfService::Served;
+        self
+    }
+
+    /// See [`OutOfService::Renewal`].
+    pub(super) const fn renews_out_of_service(mut self) -> Self {
+        self.method.out_of_service = OutOfService::Renewal;
+        self
+    }
+
+    /// Learners serve it too.
+    pub(super) const fn served_by_learner(self) -> Self {
+        self.served_by_learner_if(|_| true)
+    }
+
+    /// Like [`served_by_learner`](Self::served_by_learner), for some requests.
+    pub(super) const fn served_by_learner_if(mut self, is_served: fn(&T) -> bool) -> Self {
+        self.is_served_by_learner = is_served;
+        self
+    }
+
+    /// Served whatever the member's role and the call's metadata.
+    pub(super) const fn skips_admission(mut self) -> Self {
+        self.skips_admission = true;
+        self
+    }
+
+    /// See [`Deduplication::OnApply`].
+    pub(super) const fn deduplicated_on_apply(mut self) -> Self {
+        self.deduplication = Deduplication::OnApply;
+        self
+    }
+
+    /// See [`Deduplication::InHandler`]. Only for `baton.v1`.
+    pub(super) const fn deduplicated(mut self) -> Self {
+        self.deduplication = Deduplication::InHandler;
+        self
+    }
+
+    /// See [`Deduplication::Replay`]. Only for `baton.v1`.
+    pub(super) const fn replayed(mut self) -> Self {
+        self.deduplication = Deduplication::Replay;
+        self
+    }
+
+    /// Replaces the encoded request as the bytes that a retry must repeat. Only for `baton.v1`.
+    pub(super) const fn fingerprint(mut self, of: fn(&T) -> Vec<u8>) -> Self {
+        self.fingerprint = Some(of);
+        self
+    }
+
+    /// Checks the [field limits](super::field_limits) on admission. Only for `baton.v1`.
+    pub(super) const fn limits(mut self, check: fn(&T) -> Checked) -> Self {
+        self.check_limits = check;
+        self
+    }
+
+    /// Behaves as if every client had asked for a member with a leader. Only for `baton.v1`.
+    pub(super) const fn requires_leader(mut self) -> Self {
+        self.requires_leader = true;
+        self
+    }
+}
