@@ -150,957 +150,6 @@ pub struct Capabilities {
     pub cluster_incarnation: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OpenSessionRequest {
-    /// TTL in milliseconds: how long the holds outlive a client that has crashed. Default: 10 s. Minimum: three Raft heartbeat
-    /// intervals (`--heartbeat-interval`).
-    #[prost(uint32, tag = "1")]
-    pub ttl_ms: u32,
-    /// Description of the client that operators see beside its holds, such as the host, PID and program. At most 1024 bytes.
-    #[prost(string, tag = "2")]
-    pub label: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OpenSessionResponse {
-    /// ID of the session, which is also the ID of its lease.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-    /// TTL of the session, in milliseconds.
-    #[prost(uint32, tag = "2")]
-    pub ttl_ms: u32,
-    /// As in `RenewSessionResponse`.
-    #[prost(uint32, tag = "3")]
-    pub safe_ms: u32,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewSessionRequest {
-    /// ID of the session.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewSessionResponse {
-    /// Time in milliseconds during which the session cannot expire, counted from when the client sent this request. It is the TTL
-    /// less a margin for clock drift. If it passes without another renewal, the client must treat all of its holds as lost.
-    #[prost(uint32, tag = "1")]
-    pub safe_ms: u32,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CloseSessionRequest {
-    /// ID of the session.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CloseSessionResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WatchSessionRequest {
-    /// ID of the session.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WatchSessionResponse {
-    /// Holds whose status may have changed. A status that `Acquire` has returned is not necessarily repeated here, and a hold that
-    /// is absent has not changed.
-    #[prost(message, repeated, tag = "1")]
-    pub holds: ::prost::alloc::vec::Vec<HoldStatus>,
-    /// The jobs that the session claims. Set in the first response and in keepalives.
-    #[prost(message, optional, tag = "2")]
-    pub claims: ::core::option::Option<Claims>,
-}
-/// The jobs that a session claims at one revision. A claim whose fencing token is at most `revision`, and that is not listed, has
-/// ended, for example because the job was cancelled.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Claims {
-    /// Revision of the store.
-    #[prost(int64, tag = "1")]
-    pub revision: i64,
-    /// The claimed jobs.
-    #[prost(message, repeated, tag = "2")]
-    pub jobs: ::prost::alloc::vec::Vec<Claim>,
-}
-/// A claimed job.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Claim {
-    /// Name of the queue.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// ID of the job.
-    #[prost(string, tag = "2")]
-    pub id: ::prost::alloc::string::String,
-    /// Fencing token of the claim.
-    #[prost(int64, tag = "3")]
-    pub fencing_token: i64,
-}
-/// Fields without a comment have the same meaning as in `HoldRequest`.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AcquireRequest {
-    /// ID of the session. Required.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-    /// ID of the hold. Required. Use a counter that starts at 1 for each session, and take its next value just before the first
-    /// attempt: a new ID must exceed the ID of every hold that has ended, or the call fails with `STALE_HOLD_ID`.
-    #[prost(uint64, tag = "2")]
-    pub id: u64,
-    /// Worker to register. Required for a `shard_group`. Replaces any worker with the same ID.
-    #[prost(message, optional, tag = "18")]
-    pub worker: ::core::option::Option<ShardWorker>,
-    /// Fails with `BUSY` instead of joining the wait queue. A request for permits that loses a race can still be `WAITING`.
-    #[prost(bool, tag = "8")]
-    pub no_wait: bool,
-    /// ID of the session's enclosing hold, which the client will not release before this one, or 0 for none. Deadlock detection
-    /// follows these links, and treats the session's other holds as independent.
-    #[prost(uint64, tag = "9")]
-    pub parent: u64,
-    #[prost(string, tag = "10")]
-    pub value: ::prost::alloc::string::String,
-    #[prost(bool, tag = "11")]
-    pub read: bool,
-    #[prost(string, repeated, tag = "12")]
-    pub also: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(uint32, tag = "13")]
-    pub permits: u32,
-    #[prost(uint32, tag = "14")]
-    pub limit: u32,
-    #[prost(message, optional, tag = "15")]
-    pub instance: ::core::option::Option<Instance>,
-    #[prost(string, tag = "16")]
-    pub member: ::prost::alloc::string::String,
-    /// Resource to acquire. Required.
-    #[prost(oneof = "acquire_request::What", tags = "3, 4, 5, 6, 7, 17")]
-    pub what: ::core::option::Option<acquire_request::What>,
-}
-/// Nested message and enum types in `AcquireRequest`.
-pub mod acquire_request {
-    /// Resource to acquire. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum What {
-        #[prost(string, tag = "3")]
-        Lock(::prost::alloc::string::String),
-        #[prost(string, tag = "4")]
-        Election(::prost::alloc::string::String),
-        #[prost(string, tag = "5")]
-        Semaphore(::prost::alloc::string::String),
-        #[prost(string, tag = "6")]
-        Service(::prost::alloc::string::String),
-        #[prost(string, tag = "7")]
-        Group(::prost::alloc::string::String),
-        /// Name of a shard group to join as `worker`. Never waits. Releasing the hold leaves the group, and the worker is asked to
-        /// release its shards.
-        #[prost(string, tag = "17")]
-        ShardGroup(::prost::alloc::string::String),
-    }
-}
-/// The status of one hold of a session.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HoldStatus {
-    /// ID of the hold.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Current state.
-    #[prost(enumeration = "hold_status::State", tag = "2")]
-    pub state: i32,
-    /// Fencing token of the hold, which is fixed when it joins the wait queue.
-    #[prost(int64, tag = "3")]
-    pub fencing_token: i64,
-    /// Key that represents the hold, as in `Held`.
-    #[prost(bytes = "bytes", tag = "4")]
-    pub key: ::prost::bytes::Bytes,
-    /// Cause of the loss. Set only if `state` is `LOST`.
-    #[prost(message, optional, tag = "5")]
-    pub lost: ::core::option::Option<Lost>,
-    /// The latest `AskToRelease` for this hold, if there was one.
-    #[prost(message, optional, tag = "6")]
-    pub release_requested: ::core::option::Option<ReleaseRequested>,
-    /// Whether the registered instance is draining.
-    #[prost(bool, tag = "7")]
-    pub draining: bool,
-    /// Whether a waiting hold needs more permits than the semaphore's limit, which was lowered. The client should release it.
-    #[prost(bool, tag = "8")]
-    pub exceeds_limit: bool,
-}
-/// Nested message and enum types in `HoldStatus`.
-pub mod hold_status {
-    /// A hold only moves forward through these states. Responses can arrive out of order, so ignore an earlier state.
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        /// Not a valid state.
-        Unspecified = 0,
-        /// The hold is in the wait queue.
-        Waiting = 1,
-        /// The resource is acquired, until the session's deadline.
-        Held = 2,
-        /// Another client has ended the hold or the wait.
-        Lost = 3,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "STATE_UNSPECIFIED",
-                Self::Waiting => "WAITING",
-                Self::Held => "HELD",
-                Self::Lost => "LOST",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
-                "WAITING" => Some(Self::Waiting),
-                "HELD" => Some(Self::Held),
-                "LOST" => Some(Self::Lost),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseHoldRequest {
-    /// ID of the session.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-    /// ID of the hold.
-    #[prost(uint64, tag = "2")]
-    pub id: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseHoldResponse {
-    /// Set if the hold had already been lost. The retry of a successful call does not repeat it.
-    #[prost(message, optional, tag = "1")]
-    pub lost: ::core::option::Option<Lost>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ObserveElectionRequest {
-    /// Name of the election.
-    #[prost(string, tag = "1")]
-    pub election: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ObserveElectionResponse {
-    /// The leader, or absent if there is none. A later leader has a higher fencing token.
-    #[prost(message, optional, tag = "1")]
-    pub leader: ::core::option::Option<Place>,
-    /// Revision of the store at which the leader was read.
-    #[prost(int64, tag = "2")]
-    pub revision: i64,
-}
-/// The shards of a group and the timing of their moves. The names of groups, shards and workers have 1 to 128 bytes and no `/`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ShardGroupConfig {
-    /// Number of shards, which are named `0`, `1` and so on. Maximum: 20,000. Cannot be combined with `names`.
-    #[prost(uint32, tag = "1")]
-    pub count: u32,
-    /// Names of the shards: at most 20,000, with at most 512 KiB in total.
-    #[prost(string, repeated, tag = "2")]
-    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How long an owner may keep a shard after it is asked to release, in milliseconds. After that, `SyncShards` no longer extends
-    /// the ownership, and the shard moves one session TTL later. Default: 30 s.
-    #[prost(uint32, optional, tag = "3")]
-    pub drain_timeout_ms: ::core::option::Option<u32>,
-    /// How long the shards of a worker that has left or expired wait for a worker with the same ID, in milliseconds. Meanwhile they
-    /// have no owner. Default: 0.
-    #[prost(uint32, optional, tag = "4")]
-    pub rejoin_delay_ms: ::core::option::Option<u32>,
-}
-/// A worker of a shard group. A group has at most 2,000 workers.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ShardWorker {
-    /// ID within the group. Required. An ID that starts with `~` is temporary, so `rejoin_delay_ms` does not apply to it.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// Address at which routers reach the worker, at most 256 bytes. An ownership keeps the address that it was granted with.
-    #[prost(string, tag = "2")]
-    pub address: ::prost::alloc::string::String,
-    /// Share of the shards, relative to the other workers. Default: 1. Maximum: 10,000.
-    #[prost(uint32, tag = "3")]
-    pub weight: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetShardGroupRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// Settings to change. Absent timeouts keep their stored value. If neither `count` nor `names` is set, the shards stay the same.
-    #[prost(message, optional, tag = "2")]
-    pub config: ::core::option::Option<ShardGroupConfig>,
-    /// Leaves an existing group unchanged, so that every worker may make this call at startup.
-    #[prost(bool, tag = "3")]
-    pub create_only: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetShardGroupResponse {
-    /// Whether the group was created or changed.
-    #[prost(bool, tag = "1")]
-    pub changed: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetShardGroupRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// Also returns the owner of each shard.
-    #[prost(bool, tag = "2")]
-    pub with_owners: bool,
-}
-/// A shard group and its status.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ShardGroupInfo {
-    /// The stored configuration.
-    #[prost(message, optional, tag = "1")]
-    pub config: ::core::option::Option<ShardGroupConfig>,
-    /// Every worker that is a member, owns a shard or is drained, ordered by ID.
-    #[prost(message, repeated, tag = "2")]
-    pub workers: ::prost::alloc::vec::Vec<ShardWorkerInfo>,
-    /// Number of shards without an owner.
-    #[prost(uint32, tag = "3")]
-    pub unowned: u32,
-    /// The ownerships, in key order, if the request has `with_owners`.
-    #[prost(message, repeated, tag = "4")]
-    pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
-}
-/// A worker and its status.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ShardWorkerInfo {
-    /// The worker. Only `id` is set if it is not a member.
-    #[prost(message, optional, tag = "1")]
-    pub worker: ::core::option::Option<ShardWorker>,
-    /// ID of the worker's session, or 0 if it is not a member.
-    #[prost(int64, tag = "2")]
-    pub session: i64,
-    /// Number of shards that the worker owns, including those that it has yet to release.
-    #[prost(uint32, tag = "3")]
-    pub shards: u32,
-    /// Whether an operator has drained the worker.
-    #[prost(bool, tag = "4")]
-    pub draining: bool,
-}
-/// The ownership of a shard.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ShardOwner {
-    /// Name of the shard.
-    #[prost(string, tag = "1")]
-    pub shard: ::prost::alloc::string::String,
-    /// ID of the worker.
-    #[prost(string, tag = "2")]
-    pub worker: ::prost::alloc::string::String,
-    /// Address of the worker.
-    #[prost(string, tag = "3")]
-    pub address: ::prost::alloc::string::String,
-    /// Fencing token of the ownership. Greater than the token of every earlier owner of the shard.
-    #[prost(int64, tag = "4")]
-    pub fencing_token: i64,
-    /// ID of the worker's session.
-    #[prost(int64, tag = "5")]
-    pub session: i64,
-    /// Current state.
-    #[prost(enumeration = "shard_owner::State", tag = "6")]
-    pub state: i32,
-}
-/// Nested message and enum types in `ShardOwner`.
-pub mod shard_owner {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        /// The worker owns the shard.
-        Owned = 0,
-        /// The worker has been asked to release the shard.
-        Releasing = 1,
-        /// The drain timeout has passed. The ownership ends when its last deadline has passed.
-        Revoked = 2,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Owned => "OWNED",
-                Self::Releasing => "RELEASING",
-                Self::Revoked => "REVOKED",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "OWNED" => Some(Self::Owned),
-                "RELEASING" => Some(Self::Releasing),
-                "REVOKED" => Some(Self::Revoked),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListShardGroupsRequest {
-    /// Pagination cursor: `next` of the previous page. Empty for the first page.
-    #[prost(string, tag = "1")]
-    pub after: ::prost::alloc::string::String,
-    /// Also returns `summaries`, and at most 100 groups.
-    #[prost(bool, tag = "2")]
-    pub with_summaries: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListShardGroupsResponse {
-    /// Names of up to 1000 groups, in key order.
-    #[prost(string, repeated, tag = "1")]
-    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-    /// One entry for each of `groups`, if the request has `with_summaries`.
-    #[prost(message, repeated, tag = "3")]
-    pub summaries: ::prost::alloc::vec::Vec<ShardGroupSummary>,
-}
-/// The size and health of a shard group.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ShardGroupSummary {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// Number of shards.
-    #[prost(uint32, tag = "2")]
-    pub shards: u32,
-    /// Number of shards without an owner.
-    #[prost(uint32, tag = "3")]
-    pub unowned: u32,
-    /// Number of workers that are members, including drained ones.
-    #[prost(uint32, tag = "4")]
-    pub workers: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteShardGroupRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteShardGroupResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DrainShardWorkerRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// ID of the worker, which need not be a member at present.
-    #[prost(string, tag = "2")]
-    pub worker: ::prost::alloc::string::String,
-    /// Ends the drain instead.
-    #[prost(bool, tag = "3")]
-    pub undo: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DrainShardWorkerResponse {
-    /// Whether a worker with this ID is currently a member of the group.
-    #[prost(bool, tag = "1")]
-    pub is_member: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SyncShardsRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// ID of the worker's session.
-    #[prost(int64, tag = "2")]
-    pub session: i64,
-    /// ID of the worker.
-    #[prost(string, tag = "3")]
-    pub worker: ::prost::alloc::string::String,
-    /// `version` of the last response, or 0 for the first call.
-    #[prost(uint64, tag = "4")]
-    pub version: u64,
-    /// How long to wait for a change from `version`, in milliseconds. The server waits at most a third of the session's TTL.
-    #[prost(uint32, tag = "5")]
-    pub wait_ms: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SyncShardsResponse {
-    /// All shards that the worker owns, unless `unchanged` is set. An ownership that is no longer listed is lost. One that the worker
-    /// has just released can still be listed, so never start work twice for the same shard and fencing token.
-    #[prost(message, repeated, tag = "1")]
-    pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
-    /// Opaque version of `shards`, to send in the next request.
-    #[prost(uint64, tag = "2")]
-    pub version: u64,
-    /// Whether `version` equals the `version` of the request, in which case `shards` is omitted.
-    #[prost(bool, tag = "3")]
-    pub unchanged: bool,
-    /// Whether the worker is registered with this session.
-    #[prost(bool, tag = "4")]
-    pub is_member: bool,
-    /// Time in milliseconds during which the worker's shards are not granted to another worker while its session lives, counted from
-    /// when the client sent this request. An ownership is safe until the earlier of this deadline and the session's.
-    #[prost(uint32, tag = "5")]
-    pub safe_ms: u32,
-}
-/// A shard that a worker owns.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OwnedShard {
-    /// Name of the shard.
-    #[prost(string, tag = "1")]
-    pub shard: ::prost::alloc::string::String,
-    /// Fencing token of the ownership.
-    #[prost(int64, tag = "2")]
-    pub fencing_token: i64,
-    /// Key that represents the ownership, as in `Held`.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub key: ::prost::bytes::Bytes,
-    /// Whether the worker must finish its work on the shard and release it.
-    #[prost(bool, tag = "4")]
-    pub release_requested: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReleaseShardsRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// ID of the worker's session.
-    #[prost(int64, tag = "2")]
-    pub session: i64,
-    /// Ownerships to end, at most 20,000. Only `shard` and `fencing_token` are used.
-    #[prost(message, repeated, tag = "3")]
-    pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseShardsResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FindShardOwnerRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The shard. Required.
-    #[prost(oneof = "find_shard_owner_request::Of", tags = "2, 3")]
-    pub of: ::core::option::Option<find_shard_owner_request::Of>,
-}
-/// Nested message and enum types in `FindShardOwnerRequest`.
-pub mod find_shard_owner_request {
-    /// The shard. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Of {
-        /// Name of the shard.
-        #[prost(string, tag = "2")]
-        Shard(::prost::alloc::string::String),
-        /// An application key, for a group with a `count`. Its shard is the jump consistent hash of the 64-bit FNV-1a hash of the
-        /// key's UTF-8 bytes.
-        #[prost(string, tag = "3")]
-        Key(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FindShardOwnerResponse {
-    /// Name of the shard.
-    #[prost(string, tag = "1")]
-    pub shard: ::prost::alloc::string::String,
-    /// The owner, or absent if there is none at present.
-    #[prost(message, optional, tag = "2")]
-    pub owner: ::core::option::Option<ShardOwner>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WatchShardOwnersRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-/// A batch of changes to a shard group. Empty in a keepalive.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ShardOwnerChanges {
-    /// Whether this response replaces everything that the client knows. Set in the first response, and possibly in later ones.
-    #[prost(bool, tag = "1")]
-    pub snapshot: bool,
-    /// The configuration, in a snapshot or if it has changed. It has no shards if the group does not exist.
-    #[prost(message, optional, tag = "2")]
-    pub config: ::core::option::Option<ShardGroupConfig>,
-    /// Names of the shards whose ownership has ended. Apply these before `owners`.
-    #[prost(string, repeated, tag = "3")]
-    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Ownerships that have begun or changed.
-    #[prost(message, repeated, tag = "4")]
-    pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
-}
-/// Setting a field that does not apply to the chosen kind of resource fails with `INVALID_ARGUMENT`.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HoldRequest {
-    /// Instance to register. Required for a `service`.
-    #[prost(message, optional, tag = "16")]
-    pub instance: ::core::option::Option<Instance>,
-    /// Name under which to join a `group`. Required for a group, and must not contain `/`. Replaces any member with the same name.
-    /// Use `value` to publish other data.
-    #[prost(string, tag = "18")]
-    pub member: ::prost::alloc::string::String,
-    /// Acquires a `lock` in shared mode. Default: exclusive.
-    #[prost(bool, tag = "8")]
-    pub read: bool,
-    /// Additional locks to acquire together with `lock`, all or none. At most 60 locks in total. Two requests with overlapping sets
-    /// cannot deadlock each other.
-    #[prost(string, repeated, tag = "9")]
-    pub also: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Number of permits to acquire at once from a `semaphore`. Default: 1.
-    #[prost(uint32, tag = "11")]
-    pub permits: u32,
-    /// Initial total number of permits of a `semaphore`. Ignored if the semaphore already has a limit; see `SetLimit`. Default: 1.
-    #[prost(uint32, tag = "12")]
-    pub limit: u32,
-    /// Priority of a candidate in an `election`, from 0 (first) to 65535 (last). Ties are broken in FIFO order. Candidates without a
-    /// priority precede all candidates with one. A candidate never preempts the current leader.
-    #[prost(uint32, optional, tag = "13")]
-    pub priority: ::core::option::Option<u32>,
-    /// Value that other clients see for this holder or waiter, such as a host name. In an election, this is the value that the
-    /// leader proclaims. Ignored for a `service`.
-    #[prost(string, tag = "3")]
-    pub value: ::prost::alloc::string::String,
-    /// Maximum time to wait, in milliseconds, after which the call fails with `ABORTED`. 0 tries once without waiting. If unset, the
-    /// call waits indefinitely.
-    #[prost(uint32, optional, tag = "4")]
-    pub wait_ms: ::core::option::Option<u32>,
-    /// TTL of the lease, in milliseconds: how long the hold can outlive the member that serves the call. Default: 10 s. Minimum:
-    /// three Raft heartbeat intervals (`--heartbeat-interval`). Ignored if `session` is set.
-    #[prost(uint32, tag = "5")]
-    pub ttl_ms: u32,
-    /// Session of another call to join or resume, or 0 for a new session. Calls that share a session share one lease and count as
-    /// one client for deadlock detection: a call that would make the session wait for itself is rejected. Use one session per task
-    /// or thread. Do not request the same exclusive lock twice with one session, because both calls would hold it.
-    #[prost(int64, tag = "6")]
-    pub session: i64,
-    /// Fencing token of the hold or wait to resume, or 0 for a new request. Take it and `session` from the last response of the
-    /// interrupted call. Ignored without `session`.
-    #[prost(int64, tag = "14")]
-    pub fencing_token: i64,
-    /// Maximum number of attempts per job of a `queue`. A job that has already had this many is dead-lettered instead of delivered.
-    /// A claim that ends without an acknowledgement, failure or return counts as an attempt. Default: the queue's policy, or
-    /// unlimited.
-    #[prost(uint32, tag = "19")]
-    pub attempts: u32,
-    /// Maximum duration of the hold, in milliseconds from acquisition. Protects against a hung or suspended holder, whose connection
-    /// stays open. Default: unlimited, or for a `queue` the visibility timeout of its policy. Not allowed for a `service` or a `group`.
-    #[prost(uint32, tag = "20")]
-    pub time_limit_ms: u32,
-    /// Keeps the hold until the last `safe_until_ms` has passed if the call is cancelled or the connection closes. Without it, a
-    /// proxy that drops the connection releases the hold while the client still relies on it. Release explicitly with `Release`, by
-    /// finishing the job, or by deleting the key in `Held`. A waiter leaves the wait queue immediately either way. The server flag
-    /// `--keep-holds-on-disconnect` sets this for every request.
-    #[prost(bool, tag = "21")]
-    pub keep_on_disconnect: bool,
-    /// Resource to acquire. Required. Locks and elections share their names and keys with `v3lockpb.Lock` and
-    /// `v3electionpb.Election`.
-    #[prost(oneof = "hold_request::What", tags = "1, 2, 7, 10, 15, 17, 22")]
-    pub what: ::core::option::Option<hold_request::What>,
-}
-/// Nested message and enum types in `HoldRequest`.
-pub mod hold_request {
-    /// Resource to acquire. Required. Locks and elections share their names and keys with `v3lockpb.Lock` and
-    /// `v3electionpb.Election`.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum What {
-        /// Name of a lock to acquire.
-        #[prost(string, tag = "1")]
-        Lock(::prost::alloc::string::String),
-        /// Name of an election to campaign in.
-        #[prost(string, tag = "2")]
-        Election(::prost::alloc::string::String),
-        /// Name of a queue whose next job to claim.
-        #[prost(string, tag = "7")]
-        Queue(::prost::alloc::string::String),
-        /// Name of a semaphore to acquire `permits` from.
-        #[prost(string, tag = "10")]
-        Semaphore(::prost::alloc::string::String),
-        /// Name of a service to register `instance` with. Never waits.
-        #[prost(string, tag = "15")]
-        Service(::prost::alloc::string::String),
-        /// Name of a group to join as `member`. Never waits.
-        #[prost(string, tag = "17")]
-        Group(::prost::alloc::string::String),
-        /// Name of a run-once task. The call acquires the task's lock, or ends with `completed` if the task has a result.
-        #[prost(string, tag = "22")]
-        Once(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HoldResponse {
-    /// Time in milliseconds during which no other client acquires the hold, even if the member fails, unless the hold is released. A
-    /// disconnect counts as a release unless `keep_on_disconnect` is set. Measured from when the server created the response, so
-    /// prefer `safe_until_ms`. 0 with `lost`.
-    #[prost(uint32, tag = "4")]
-    pub safe_ms: u32,
-    /// ID of the lease behind the hold.
-    #[prost(int64, tag = "5")]
-    pub session: i64,
-    /// Fencing token of the hold or of the waiter, for resuming the call. 0 until the call has joined the wait queue. A waiter keeps
-    /// its token when it acquires, except that a worker and a candidate with a priority get a new one.
-    #[prost(int64, tag = "7")]
-    pub fencing_token: i64,
-    /// End of `safe_ms`, in milliseconds since the call began. Add it to the time at which the client sent the request: the
-    /// resulting deadline is safe even if the response was delayed.
-    #[prost(uint64, tag = "8")]
-    pub safe_until_ms: u64,
-    /// Whether the registered instance is draining, for example after `batonctl service drain`. A change is sent immediately. The
-    /// drain carries over to a registration that replaces this one. After `lost` or an expired session, keep the instance drained by
-    /// registering it with the status `DRAINING`.
-    #[prost(bool, tag = "9")]
-    pub draining: bool,
-    /// Unset in a keepalive.
-    #[prost(oneof = "hold_response::Event", tags = "1, 2, 3, 6, 10")]
-    pub event: ::core::option::Option<hold_response::Event>,
-}
-/// Nested message and enum types in `HoldResponse`.
-pub mod hold_response {
-    /// Unset in a keepalive.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Event {
-        /// The client is waiting, or its position has changed.
-        #[prost(message, tag = "1")]
-        Waiting(super::Waiting),
-        /// The client has acquired the resource. Sent once per call.
-        #[prost(message, tag = "2")]
-        Held(super::Held),
-        /// The hold or the position in the wait queue has ended. This is the last response.
-        #[prost(message, tag = "3")]
-        Lost(super::Lost),
-        /// Another client has called `AskToRelease`.
-        #[prost(message, tag = "6")]
-        ReleaseRequested(super::ReleaseRequested),
-        /// The run-once task has completed. This is the last response.
-        #[prost(message, tag = "10")]
-        Completed(super::OnceResult),
-    }
-}
-/// The client's position in the wait queue. Changes are reported about once per second, and less often in very long queues.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Waiting {
-    /// Number of clients ahead of this one, including the holders. For a job queue, 0 means that this worker is first and is waiting
-    /// for a job.
-    #[prost(uint32, tag = "1")]
-    pub ahead: u32,
-}
-/// An acquired resource.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Held {
-    /// Fencing token of the hold. Greater than the token of every earlier exclusive holder.
-    #[prost(int64, tag = "1")]
-    pub fencing_token: i64,
-    /// Key that represents the hold; with `also`, the key of one of the locks. The hold lasts while this key exists with
-    /// `fencing_token` as its create revision. A service or group registration lasts while the key is attached to `session`.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub key: ::prost::bytes::Bytes,
-    /// The claimed job. Set only for a `queue`.
-    #[prost(message, optional, tag = "3")]
-    pub job: ::core::option::Option<Job>,
-    /// Stored limit of a `semaphore`, which applies even if the request names another. 0 for other resources.
-    #[prost(uint32, tag = "4")]
-    pub limit: u32,
-}
-/// A claimed or dead-lettered job.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Job {
-    /// ID of the job, unique within its queue.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// Fencing token of the claim, required to acknowledge, fail or return the job. 0 for a dead-lettered job.
-    #[prost(int64, tag = "4")]
-    pub fencing_token: i64,
-    /// Number of this attempt, starting at 1.
-    #[prost(uint32, tag = "5")]
-    pub attempt: u32,
-    /// Reason for the last failure, or empty if there was none.
-    #[prost(string, tag = "6")]
-    pub last_error: ::prost::alloc::string::String,
-    /// Ordering group, or empty for none.
-    #[prost(string, tag = "7")]
-    pub group: ::prost::alloc::string::String,
-    /// Deduplication key, or empty for none.
-    #[prost(string, tag = "8")]
-    pub key: ::prost::alloc::string::String,
-    /// When the job was pushed, as Unix time in milliseconds. 0 if it was pushed by a client that does not record the time.
-    #[prost(uint64, tag = "9")]
-    pub enqueued_ms: u64,
-    /// Payload. The variant depends on the bytes, not on how the job was pushed.
-    #[prost(oneof = "job::Content", tags = "2, 3")]
-    pub content: ::core::option::Option<job::Content>,
-}
-/// Nested message and enum types in `Job`.
-pub mod job {
-    /// Payload. The variant depends on the bytes, not on how the job was pushed.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Content {
-        /// A payload that is valid UTF-8.
-        #[prost(string, tag = "2")]
-        Text(::prost::alloc::string::String),
-        /// Any other payload.
-        #[prost(bytes, tag = "3")]
-        Data(::prost::bytes::Bytes),
-    }
-}
-/// The end of a hold or a wait. The client must stop any work that relies on the hold.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Lost {
-    /// Human-readable cause, such as an expired lease, a forced release or an elapsed time limit.
-    #[prost(string, tag = "1")]
-    pub reason: ::prost::alloc::string::String,
-    /// Machine-readable cause.
-    #[prost(enumeration = "lost::Code", tag = "2")]
-    pub code: i32,
-}
-/// Nested message and enum types in `Lost`.
-pub mod lost {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Code {
-        /// The member runs an older version that does not report a code.
-        Unspecified = 0,
-        /// The session's lease has expired or was revoked.
-        SessionExpired = 1,
-        /// The member could not renew the lease in time.
-        RenewalFailed = 2,
-        /// A client released the hold by its fencing token, deleted its key, or handed the leadership over.
-        Released = 3,
-        /// Another registration has replaced this one, or a client has removed it.
-        Replaced = 4,
-        /// The hold has reached its time limit.
-        TimeLimit = 5,
-        /// The user was deleted or has lost a permission.
-        PermissionDenied = 6,
-        /// The job has left the queue, because it was acknowledged, cancelled or purged.
-        JobRemoved = 7,
-        /// The claim has ended but the job remains, because it was failed or returned, or its claim was deleted.
-        ClaimEnded = 8,
-        /// The shard was not released within the drain timeout, or a client deleted the ownership.
-        Revoked = 9,
-    }
-    impl Code {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "CODE_UNSPECIFIED",
-                Self::SessionExpired => "SESSION_EXPIRED",
-                Self::RenewalFailed => "RENEWAL_FAILED",
-                Self::Released => "RELEASED",
-                Self::Replaced => "REPLACED",
-                Self::TimeLimit => "TIME_LIMIT",
-                Self::PermissionDenied => "PERMISSION_DENIED",
-                Self::JobRemoved => "JOB_REMOVED",
-                Self::ClaimEnded => "CLAIM_ENDED",
-                Self::Revoked => "REVOKED",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "CODE_UNSPECIFIED" => Some(Self::Unspecified),
-                "SESSION_EXPIRED" => Some(Self::SessionExpired),
-                "RENEWAL_FAILED" => Some(Self::RenewalFailed),
-                "RELEASED" => Some(Self::Released),
-                "REPLACED" => Some(Self::Replaced),
-                "TIME_LIMIT" => Some(Self::TimeLimit),
-                "PERMISSION_DENIED" => Some(Self::PermissionDenied),
-                "JOB_REMOVED" => Some(Self::JobRemoved),
-                "CLAIM_ENDED" => Some(Self::ClaimEnded),
-                "REVOKED" => Some(Self::Revoked),
-                _ => None,
-            }
-        }
-    }
-}
-/// An advisory request to release. The hold is unaffected.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseRequested {
-    /// The `reason` that was passed to `AskToRelease`.
-    #[prost(string, tag = "1")]
-    pub reason: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckFenceRequest {
-    /// Token to check.
-    #[prost(int64, tag = "4")]
-    pub fencing_token: i64,
-    /// Name of the resource. Required.
-    #[prost(oneof = "check_fence_request::Of", tags = "1, 2, 3")]
-    pub of: ::core::option::Option<check_fence_request::Of>,
-}
-/// Nested message and enum types in `CheckFenceRequest`.
-pub mod check_fence_request {
-    /// Name of the resource. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Of {
-        #[prost(string, tag = "1")]
-        Lock(::prost::alloc::string::String),
-        #[prost(string, tag = "2")]
-        Election(::prost::alloc::string::String),
-        #[prost(string, tag = "3")]
-        Semaphore(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckFenceResponse {
-    /// Whether a current holder has the token. False for a waiter's token.
-    #[prost(bool, tag = "1")]
-    pub valid: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetLimitRequest {
-    /// Name of the semaphore.
-    #[prost(string, tag = "1")]
-    pub semaphore: ::prost::alloc::string::String,
-    /// Total number of permits. Minimum: 1.
-    #[prost(uint32, tag = "2")]
-    pub limit: u32,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetLimitResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CountRequest {
-    /// Name of the counter. A new counter starts at 0.
-    #[prost(string, tag = "1")]
-    pub counter: ::prost::alloc::string::String,
-    /// Amount to add, which may be negative. 0 reads the counter without writing.
-    #[prost(int64, tag = "2")]
-    pub add: i64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CountResponse {
-    /// Value after the addition.
-    #[prost(int64, tag = "1")]
-    pub value: i64,
-    /// Value before the addition.
-    #[prost(int64, tag = "2")]
-    pub before: i64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArriveAtLatchRequest {
     /// Name of the latch.
     #[prost(string, tag = "1")]
@@ -1143,6 +192,58 @@ pub struct ResetLatchRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResetLatchResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BarrierRequest {
+    /// Name of the barrier, which is also its key. The barrier is closed while the key exists, so a new barrier is open.
+    #[prost(string, tag = "1")]
+    pub barrier: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseBarrierResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenBarrierResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitAtBarrierResponse {
+    /// Whether the barrier has opened. True only in the last response.
+    #[prost(bool, tag = "1")]
+    pub open: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowRequest {
+    /// Key prefix to follow. Must not be empty.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FollowResponse {
+    /// All values under the prefix, by key with the prefix removed. Entries that are not valid UTF-8 are omitted.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub values: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Revision of the store at which the values were read.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountRequest {
+    /// Name of the counter. A new counter starts at 0.
+    #[prost(string, tag = "1")]
+    pub counter: ::prost::alloc::string::String,
+    /// Amount to add, which may be negative. 0 reads the counter without writing.
+    #[prost(int64, tag = "2")]
+    pub add: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountResponse {
+    /// Value after the addition.
+    #[prost(int64, tag = "1")]
+    pub value: i64,
+    /// Value before the addition.
+    #[prost(int64, tag = "2")]
+    pub before: i64,
+}
 /// One registered process of a service.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Instance {
@@ -1274,35 +375,19 @@ pub struct Member {
     pub session: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LineRequest {
-    /// Name of the resource. Required.
-    #[prost(oneof = "line_request::Of", tags = "1, 2, 3")]
-    pub of: ::core::option::Option<line_request::Of>,
+pub struct ObserveElectionRequest {
+    /// Name of the election.
+    #[prost(string, tag = "1")]
+    pub election: ::prost::alloc::string::String,
 }
-/// Nested message and enum types in `LineRequest`.
-pub mod line_request {
-    /// Name of the resource. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Of {
-        #[prost(string, tag = "1")]
-        Lock(::prost::alloc::string::String),
-        #[prost(string, tag = "2")]
-        Election(::prost::alloc::string::String),
-        #[prost(string, tag = "3")]
-        Semaphore(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct LineResponse {
-    /// Holders, then waiters, in FIFO order. Empty if the resource is free.
-    #[prost(message, repeated, tag = "1")]
-    pub places: ::prost::alloc::vec::Vec<Place>,
-    /// Candidates with a priority, in the order in which they would lead. Elections only. Empty if the caller may not read them.
-    #[prost(message, repeated, tag = "2")]
-    pub candidates: ::prost::alloc::vec::Vec<Place>,
-    /// Total number of permits. Semaphores only; 0 if no limit has been set.
-    #[prost(uint32, tag = "3")]
-    pub limit: u32,
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObserveElectionResponse {
+    /// The leader, or absent if there is none. A later leader has a higher fencing token.
+    #[prost(message, optional, tag = "1")]
+    pub leader: ::core::option::Option<Place>,
+    /// Revision of the store at which the leader was read.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
 }
 /// A holder or a waiter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1349,121 +434,6 @@ pub struct Place {
     /// `Release`. Set only by `ListLocks` and `DescribeLock`.
     #[prost(bytes = "bytes", tag = "13")]
     pub foreign_key: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WhyRequest {
-    /// Name of the resource. Required.
-    #[prost(oneof = "why_request::Of", tags = "1, 2, 3, 4")]
-    pub of: ::core::option::Option<why_request::Of>,
-}
-/// Nested message and enum types in `WhyRequest`.
-pub mod why_request {
-    /// Name of the resource. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Of {
-        #[prost(string, tag = "1")]
-        Lock(::prost::alloc::string::String),
-        #[prost(string, tag = "2")]
-        Election(::prost::alloc::string::String),
-        #[prost(string, tag = "3")]
-        Semaphore(::prost::alloc::string::String),
-        #[prost(string, tag = "4")]
-        Queue(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WhyResponse {
-    /// Holders, then waiters, then candidates with a priority: at most 100 in total. For a queue, up to 100 claims and then up to
-    /// 100 idle workers.
-    #[prost(message, repeated, tag = "1")]
-    pub places: ::prost::alloc::vec::Vec<Place>,
-    /// Surrounding wait-for graph: what the sessions in `places` wait for elsewhere, which sessions wait for their other holds, and
-    /// so on transitively. Omits waits that the caller may not read. Empty if the graph is too large to search.
-    #[prost(message, repeated, tag = "2")]
-    pub waits: ::prost::alloc::vec::Vec<Wait>,
-    /// A deadlock that a session in `places` is part of or blocked by, or empty if none was found. Each entry waits for the next,
-    /// and the last waits for the first, so none proceeds until one gives up. `name` and `value` are empty where the caller may not
-    /// read them.
-    #[prost(message, repeated, tag = "3")]
-    pub deadlock: ::prost::alloc::vec::Vec<Wait>,
-    /// Whether the wait-for graph was too large to search. `waits` and `deadlock` are then empty, although there may be a deadlock.
-    #[prost(bool, tag = "4")]
-    pub incomplete: bool,
-}
-/// An edge of the wait-for graph.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Wait {
-    /// The waiting session.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-    /// The waiter's `value`.
-    #[prost(string, tag = "2")]
-    pub value: ::prost::alloc::string::String,
-    /// Name of the resource that the session waits for.
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// A session that is ahead of the waiter in that wait queue.
-    #[prost(int64, tag = "4")]
-    pub behind: i64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseRequest {
-    /// Fencing token of the holder or waiter to remove. Does not match a waiting candidate with a priority.
-    #[prost(int64, tag = "3")]
-    pub fencing_token: i64,
-    /// Name of the resource. Required.
-    #[prost(oneof = "release_request::Of", tags = "1, 2, 4")]
-    pub of: ::core::option::Option<release_request::Of>,
-}
-/// Nested message and enum types in `ReleaseRequest`.
-pub mod release_request {
-    /// Name of the resource. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Of {
-        #[prost(string, tag = "1")]
-        Lock(::prost::alloc::string::String),
-        #[prost(string, tag = "2")]
-        Election(::prost::alloc::string::String),
-        #[prost(string, tag = "4")]
-        Semaphore(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseResponse {
-    /// False if no holder or waiter had the token.
-    #[prost(bool, tag = "1")]
-    pub released: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AskToReleaseRequest {
-    /// Free-form text that is passed to the holders.
-    #[prost(string, tag = "4")]
-    pub reason: ::prost::alloc::string::String,
-    /// Asks only the holder with this fencing token. Default: all holders.
-    #[prost(int64, tag = "5")]
-    pub fencing_token: i64,
-    /// Name of the resource. Required.
-    #[prost(oneof = "ask_to_release_request::Of", tags = "1, 2, 3")]
-    pub of: ::core::option::Option<ask_to_release_request::Of>,
-}
-/// Nested message and enum types in `AskToReleaseRequest`.
-pub mod ask_to_release_request {
-    /// Name of the resource. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Of {
-        #[prost(string, tag = "1")]
-        Lock(::prost::alloc::string::String),
-        #[prost(string, tag = "2")]
-        Election(::prost::alloc::string::String),
-        #[prost(string, tag = "3")]
-        Semaphore(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AskToReleaseResponse {
-    /// Number of holders that were asked.
-    #[prost(uint32, tag = "1")]
-    pub asked: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProclaimRequest {
@@ -1522,6 +492,895 @@ pub struct HandOverResponse {
     /// Fencing token of the new leader.
     #[prost(int64, tag = "1")]
     pub fencing_token: i64,
+}
+/// The state of a lease, according to the leader.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseStatus {
+    /// The granted TTL, in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub ttl_ms: u64,
+    /// Time until the lease expires unless it is renewed, in milliseconds, rounded down to whole seconds.
+    #[prost(uint64, tag = "2")]
+    pub remaining_ms: u64,
+    /// Whether the client renews on time. False once two thirds of the TTL have passed without a renewal.
+    #[prost(bool, tag = "3")]
+    pub renewing: bool,
+}
+/// A reference to a resource, such as a lock, a queue or a member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Resource {
+    /// Type of the resource.
+    #[prost(enumeration = "resource::Kind", tag = "1")]
+    pub kind: i32,
+    /// Name of the resource.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Queue of a schedule. Empty for other resources, and for a cron job that clients run themselves.
+    #[prost(string, tag = "3")]
+    pub queue: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Resource`.
+pub mod resource {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        /// The cluster as a whole. `name` is empty.
+        Cluster = 0,
+        /// A member of the cluster.
+        Member = 1,
+        /// A lock or an election, which have the same keys and share one namespace.
+        Lock = 2,
+        /// A semaphore.
+        Semaphore = 3,
+        /// A job queue.
+        Queue = 4,
+        /// A schedule, or a cron job that clients run themselves.
+        Schedule = 5,
+        /// A service.
+        Service = 6,
+        /// A group.
+        Group = 7,
+        /// A shard group.
+        ShardGroup = 8,
+        /// A double barrier.
+        DoubleBarrier = 9,
+        /// A command that runs under a lock and acquires further locks with a session of its own. `name` is empty.
+        NestedCommand = 10,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Cluster => "CLUSTER",
+                Self::Member => "MEMBER",
+                Self::Lock => "LOCK",
+                Self::Semaphore => "SEMAPHORE",
+                Self::Queue => "QUEUE",
+                Self::Schedule => "SCHEDULE",
+                Self::Service => "SERVICE",
+                Self::Group => "GROUP",
+                Self::ShardGroup => "SHARD_GROUP",
+                Self::DoubleBarrier => "DOUBLE_BARRIER",
+                Self::NestedCommand => "NESTED_COMMAND",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CLUSTER" => Some(Self::Cluster),
+                "MEMBER" => Some(Self::Member),
+                "LOCK" => Some(Self::Lock),
+                "SEMAPHORE" => Some(Self::Semaphore),
+                "QUEUE" => Some(Self::Queue),
+                "SCHEDULE" => Some(Self::Schedule),
+                "SERVICE" => Some(Self::Service),
+                "GROUP" => Some(Self::Group),
+                "SHARD_GROUP" => Some(Self::ShardGroup),
+                "DOUBLE_BARRIER" => Some(Self::DoubleBarrier),
+                "NESTED_COMMAND" => Some(Self::NestedCommand),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOverviewRequest {
+    /// Threshold for the `LONG_HOLD` problem: how long a client has held a lock that has waiters, in milliseconds. Default: 60 s.
+    #[prost(uint64, optional, tag = "1")]
+    pub long_hold_ms: ::core::option::Option<u64>,
+    /// Threshold for the `BACKLOG` problem: how long a queue's oldest available job has waited, in milliseconds. Default: 60 s.
+    #[prost(uint64, optional, tag = "2")]
+    pub backlog_ms: ::core::option::Option<u64>,
+}
+/// The state of the cluster at a glance.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Overview {
+    /// The problems, most severe first: up to 100 of each kind.
+    #[prost(message, repeated, tag = "1")]
+    pub problems: ::prost::alloc::vec::Vec<Problem>,
+    /// Number of problems omitted from `problems`.
+    #[prost(uint64, tag = "2")]
+    pub problems_omitted: u64,
+    /// Baton's version on this member.
+    #[prost(string, tag = "3")]
+    pub version: ::prost::alloc::string::String,
+    /// The etcd version that this member reports to etcd's clients.
+    #[prost(string, tag = "4")]
+    pub etcd_version: ::prost::alloc::string::String,
+    /// Whether this member has reached a quorum during the call. If not, the other fields may be stale.
+    #[prost(bool, tag = "5")]
+    pub has_quorum: bool,
+    /// The members of the cluster, ordered by name.
+    #[prost(message, repeated, tag = "6")]
+    pub members: ::prost::alloc::vec::Vec<ClusterMember>,
+    /// Size of this member's store, as counted against the quota.
+    #[prost(uint64, tag = "7")]
+    pub store_bytes: u64,
+    /// This member's storage quota, or 0 if it has none.
+    #[prost(uint64, tag = "8")]
+    pub quota_bytes: u64,
+    /// Counts of the resources that the caller may read.
+    #[prost(message, optional, tag = "9")]
+    pub totals: ::core::option::Option<Totals>,
+}
+/// Counts across the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Totals {
+    /// Locks, elections and semaphores.
+    #[prost(uint64, tag = "1")]
+    pub locks: u64,
+    /// Clients that wait for one of `locks`.
+    #[prost(uint64, tag = "2")]
+    pub waiters: u64,
+    /// Job queues.
+    #[prost(uint64, tag = "3")]
+    pub queues: u64,
+    /// Sum over all queues.
+    #[prost(message, optional, tag = "4")]
+    pub jobs: ::core::option::Option<QueueStatsResponse>,
+    /// Schedules and cron jobs.
+    #[prost(uint64, tag = "5")]
+    pub schedules: u64,
+    /// Services.
+    #[prost(uint64, tag = "6")]
+    pub services: u64,
+    /// Groups.
+    #[prost(uint64, tag = "7")]
+    pub groups: u64,
+    /// Shard groups.
+    #[prost(uint64, tag = "8")]
+    pub shard_groups: u64,
+}
+/// A member of the cluster, as the responding member sees it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterMember {
+    /// ID of the member.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Name of the member. Empty until it has started.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The member's advertised client URLs.
+    #[prost(string, repeated, tag = "3")]
+    pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it is the Raft leader.
+    #[prost(bool, tag = "4")]
+    pub leader: bool,
+    /// Whether it is a learner, which does not vote.
+    #[prost(bool, tag = "5")]
+    pub learner: bool,
+    /// Whether it is the responding member.
+    #[prost(bool, tag = "6")]
+    pub responding: bool,
+    /// Whether it has replied to the responding member during the call.
+    #[prost(bool, tag = "7")]
+    pub reachable: bool,
+    /// The etcd version and the feature level that the member reported when it last started.
+    #[prost(string, tag = "8")]
+    pub version: ::prost::alloc::string::String,
+}
+/// A condition that needs an operator's attention.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Problem {
+    /// Type of the problem.
+    #[prost(enumeration = "problem::Kind", tag = "1")]
+    pub kind: i32,
+    /// Urgency of the problem.
+    #[prost(enumeration = "problem::Severity", tag = "2")]
+    pub severity: i32,
+    /// Human-readable description, including the name of the resource.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// The resource that has the problem.
+    #[prost(message, optional, tag = "4")]
+    pub resource: ::core::option::Option<Resource>,
+}
+/// Nested message and enum types in `Problem`.
+pub mod problem {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        /// A kind that this client does not know. `message` describes it.
+        Unspecified = 0,
+        /// The member cannot reach a quorum, so writes and linearizable reads fail.
+        NoQuorum = 1,
+        /// An alarm is raised.
+        Alarm = 2,
+        /// The wait-for graph has a cycle. `resource` is the one that the newest waiter in the cycle waits for.
+        Deadlock = 3,
+        /// A key that belongs to no client is first in the wait queue of a lock.
+        LockBlocked = 4,
+        /// A service has instances, but none is ready.
+        ServiceUnhealthy = 5,
+        /// A shard group has shards without an owner.
+        UnownedShards = 6,
+        /// A member does not reply.
+        MemberUnreachable = 7,
+        /// The store has used at least 80% of its quota.
+        StoreNearlyFull = 8,
+        /// A job has been available for 5 s, or `backlog_ms` if that is less, and no worker is busy or waiting.
+        NoWorkers = 9,
+        /// Jobs wait longer than `backlog_ms`, because the workers do not keep up or the queue is paused.
+        Backlog = 10,
+        /// A lock or a semaphore has waiters and has not changed hands for `long_hold_ms`. Elections are exempt. A lock
+        /// whose holder publishes a value may be an election, and is then only a `NOTICE`.
+        LongHold = 11,
+        /// A queue has dead-lettered jobs.
+        DeadJobs = 12,
+        /// The latest finished run of a schedule has failed.
+        ScheduleFailing = 13,
+        /// A schedule is overdue, or cannot run.
+        ScheduleOverdue = 14,
+        /// A member replies, but cannot sync, store or apply entries in time.
+        MemberUnhealthy = 15,
+        /// A member's clock differs from the cluster time by more than a second.
+        ClockSkew = 16,
+        /// A member has saved a diverged state, which may hold writes that the cluster lacks.
+        DivergedStateSaved = 17,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "KIND_UNSPECIFIED",
+                Self::NoQuorum => "NO_QUORUM",
+                Self::Alarm => "ALARM",
+                Self::Deadlock => "DEADLOCK",
+                Self::LockBlocked => "LOCK_BLOCKED",
+                Self::ServiceUnhealthy => "SERVICE_UNHEALTHY",
+                Self::UnownedShards => "UNOWNED_SHARDS",
+                Self::MemberUnreachable => "MEMBER_UNREACHABLE",
+                Self::StoreNearlyFull => "STORE_NEARLY_FULL",
+                Self::NoWorkers => "NO_WORKERS",
+                Self::Backlog => "BACKLOG",
+                Self::LongHold => "LONG_HOLD",
+                Self::DeadJobs => "DEAD_JOBS",
+                Self::ScheduleFailing => "SCHEDULE_FAILING",
+                Self::ScheduleOverdue => "SCHEDULE_OVERDUE",
+                Self::MemberUnhealthy => "MEMBER_UNHEALTHY",
+                Self::ClockSkew => "CLOCK_SKEW",
+                Self::DivergedStateSaved => "DIVERGED_STATE_SAVED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                "NO_QUORUM" => Some(Self::NoQuorum),
+                "ALARM" => Some(Self::Alarm),
+                "DEADLOCK" => Some(Self::Deadlock),
+                "LOCK_BLOCKED" => Some(Self::LockBlocked),
+                "SERVICE_UNHEALTHY" => Some(Self::ServiceUnhealthy),
+                "UNOWNED_SHARDS" => Some(Self::UnownedShards),
+                "MEMBER_UNREACHABLE" => Some(Self::MemberUnreachable),
+                "STORE_NEARLY_FULL" => Some(Self::StoreNearlyFull),
+                "NO_WORKERS" => Some(Self::NoWorkers),
+                "BACKLOG" => Some(Self::Backlog),
+                "LONG_HOLD" => Some(Self::LongHold),
+                "DEAD_JOBS" => Some(Self::DeadJobs),
+                "SCHEDULE_FAILING" => Some(Self::ScheduleFailing),
+                "SCHEDULE_OVERDUE" => Some(Self::ScheduleOverdue),
+                "MEMBER_UNHEALTHY" => Some(Self::MemberUnhealthy),
+                "CLOCK_SKEW" => Some(Self::ClockSkew),
+                "DIVERGED_STATE_SAVED" => Some(Self::DivergedStateSaved),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Severity {
+        /// A resource is degraded.
+        Warning = 0,
+        /// A resource is unavailable.
+        Critical = 1,
+        /// Informational. Needs no action if the condition is intended.
+        Notice = 2,
+    }
+    impl Severity {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Warning => "WARNING",
+                Self::Critical => "CRITICAL",
+                Self::Notice => "NOTICE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "WARNING" => Some(Self::Warning),
+                "CRITICAL" => Some(Self::Critical),
+                "NOTICE" => Some(Self::Notice),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLocksRequest {
+    /// Lists only entries whose name, or the label of one of whose holders or waiters, contains this text, ignoring case.
+    #[prost(string, tag = "1")]
+    pub filter: ::prost::alloc::string::String,
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+    /// Order of the entries. Default: `NAME`.
+    #[prost(enumeration = "list_locks_request::Order", tag = "4")]
+    pub order: i32,
+}
+/// Nested message and enum types in `ListLocksRequest`.
+pub mod list_locks_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Order {
+        /// By name.
+        Name = 0,
+        /// Most waiters first, then by name.
+        Waiters = 1,
+    }
+    impl Order {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Name => "NAME",
+                Self::Waiters => "WAITERS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "NAME" => Some(Self::Name),
+                "WAITERS" => Some(Self::Waiters),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListLocksResponse {
+    /// The locks, elections and semaphores.
+    #[prost(message, repeated, tag = "1")]
+    pub locks: ::prost::alloc::vec::Vec<LockInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// Number of entries on all pages.
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+}
+/// A lock, election or semaphore and its status.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockInfo {
+    /// Kind and name.
+    #[prost(message, optional, tag = "1")]
+    pub resource: ::core::option::Option<Resource>,
+    /// Number of holders.
+    #[prost(uint32, tag = "2")]
+    pub holders: u32,
+    /// Number of waiters, including candidates with a priority.
+    #[prost(uint32, tag = "3")]
+    pub waiters: u32,
+    /// The oldest holder, or the foreign key that blocks the wait queue. Absent if the resource is free.
+    #[prost(message, optional, tag = "4")]
+    pub holder: ::core::option::Option<Place>,
+    /// Lower bound on how long the oldest waiter has waited, in milliseconds.
+    #[prost(uint64, tag = "5")]
+    pub longest_wait_ms: u64,
+    /// Total number of permits. Semaphores only.
+    #[prost(uint32, tag = "6")]
+    pub limit: u32,
+    /// Number of permits that are held. Semaphores only.
+    #[prost(uint32, tag = "7")]
+    pub permits: u32,
+    /// Whether it appears to be an election. Exact for the holds of client-renewed sessions. For other clients, it is true if the
+    /// holder publishes a value or a candidate has a priority.
+    #[prost(bool, tag = "8")]
+    pub election: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeLockRequest {
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "4")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "5")]
+    pub most: u32,
+    /// Name of the resource. Required.
+    #[prost(oneof = "describe_lock_request::Of", tags = "1, 2, 3")]
+    pub of: ::core::option::Option<describe_lock_request::Of>,
+}
+/// Nested message and enum types in `DescribeLockRequest`.
+pub mod describe_lock_request {
+    /// Name of the resource. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        #[prost(string, tag = "1")]
+        Lock(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Election(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Semaphore(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeLockResponse {
+    /// Holders, then waiters, then candidates with a priority.
+    #[prost(message, repeated, tag = "1")]
+    pub places: ::prost::alloc::vec::Vec<Place>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// The summary.
+    #[prost(message, optional, tag = "3")]
+    pub info: ::core::option::Option<LockInfo>,
+    /// The wait-for graph around `places`, without the edges within this wait queue, and at most one deadlock.
+    #[prost(message, optional, tag = "4")]
+    pub graph: ::core::option::Option<WaitGraph>,
+    /// The write guards that require this lock, on prefixes that the caller may read.
+    #[prost(message, repeated, tag = "5")]
+    pub guards: ::prost::alloc::vec::Vec<Guard>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetWaitGraphRequest {}
+/// The wait-for graph of clients, and its deadlocks.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WaitGraph {
+    /// Up to 500 edges. Omits the waiters that the caller may not read.
+    #[prost(message, repeated, tag = "1")]
+    pub edges: ::prost::alloc::vec::Vec<WaitEdge>,
+    /// Up to 100 deadlocks that involve a waiter that the caller may read.
+    #[prost(message, repeated, tag = "2")]
+    pub deadlocks: ::prost::alloc::vec::Vec<Deadlock>,
+    /// Whether edges were left out because of the limit.
+    #[prost(bool, tag = "3")]
+    pub truncated: bool,
+    /// Whether the graph was too large to search. It is then empty, although there may be a deadlock.
+    #[prost(bool, tag = "4")]
+    pub incomplete: bool,
+}
+/// A cycle in the wait-for graph.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deadlock {
+    /// Each waiter waits for the next, and the last for the first. The first is the newest.
+    #[prost(message, repeated, tag = "1")]
+    pub edges: ::prost::alloc::vec::Vec<WaitEdge>,
+}
+/// An edge of the wait-for graph.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitEdge {
+    /// The waiting client.
+    #[prost(message, optional, tag = "1")]
+    pub waiter: ::core::option::Option<WaitNode>,
+    /// A client that is ahead of `waiter` in the wait queue.
+    #[prost(message, optional, tag = "2")]
+    pub blocker: ::core::option::Option<WaitNode>,
+    /// The resource that `waiter` waits for. Absent if the caller may not read it.
+    #[prost(message, optional, tag = "3")]
+    pub resource: ::core::option::Option<Resource>,
+    /// Fencing token of the waiter in that wait queue, for `Release`.
+    #[prost(int64, tag = "4")]
+    pub fencing_token: i64,
+}
+/// A node of the wait-for graph: a session, or one hold of a client-renewed session.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitNode {
+    /// ID of the lease, or 0 for a key without one.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+    /// Fencing token of the hold, or 0 for a whole session.
+    #[prost(int64, tag = "2")]
+    pub hold: i64,
+    /// Label of the session, as in `Place`.
+    #[prost(string, tag = "3")]
+    pub label: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSessionsRequest {
+    /// Lists only sessions whose label or hexadecimal ID contains this text, ignoring case.
+    #[prost(string, tag = "1")]
+    pub filter: ::prost::alloc::string::String,
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSessionsResponse {
+    /// The sessions, ordered by ID, with up to 4 `uses` each.
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: ::prost::alloc::vec::Vec<SessionInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeSessionRequest {
+    /// ID of the lease.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+}
+/// A lease and the resources that depend on it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionInfo {
+    /// ID of the lease.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+    /// Label of the session, as in `Place`.
+    #[prost(string, tag = "2")]
+    pub label: ::prost::alloc::string::String,
+    /// State of the lease. Absent if the leader did not reply.
+    #[prost(message, optional, tag = "3")]
+    pub lease: ::core::option::Option<LeaseStatus>,
+    /// Resources that the session holds, waits for or is a member of. Omits those that the caller may not read. At most 1000.
+    #[prost(message, repeated, tag = "4")]
+    pub uses: ::prost::alloc::vec::Vec<SessionUse>,
+    /// Whether `uses` was truncated.
+    #[prost(bool, tag = "5")]
+    pub truncated: bool,
+}
+/// A session's hold on, wait for or membership in a resource.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SessionUse {
+    /// The resource.
+    #[prost(message, optional, tag = "1")]
+    pub resource: ::core::option::Option<Resource>,
+    /// Whether the session waits for a lock, a permit or a job, rather than holds one or is a member.
+    #[prost(bool, tag = "2")]
+    pub waits: bool,
+    /// Create revision of the session's key.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+    /// ID of the job, the instance, the member or the shard worker, if there is one.
+    #[prost(string, tag = "4")]
+    pub id: ::prost::alloc::string::String,
+}
+/// A request for one page of a list that is ordered by name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRequest {
+    /// Lists only entries whose name contains this text, ignoring case.
+    #[prost(string, tag = "1")]
+    pub filter: ::prost::alloc::string::String,
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListServicesResponse {
+    /// The services.
+    #[prost(message, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<ServiceInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// Number of entries on all pages.
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+}
+/// A service and the number of its instances in each status.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceInfo {
+    /// Name of the service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Instances that are `READY`.
+    #[prost(uint32, tag = "2")]
+    pub ready: u32,
+    /// Instances that are `DRAINING`.
+    #[prost(uint32, tag = "3")]
+    pub draining: u32,
+    /// Instances that are `FAILING`.
+    #[prost(uint32, tag = "4")]
+    pub failing: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeServiceRequest {
+    /// Name of the service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeServiceResponse {
+    /// The instances, in key order.
+    #[prost(message, repeated, tag = "1")]
+    pub instances: ::prost::alloc::vec::Vec<InstanceInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+/// An instance and its session.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InstanceInfo {
+    /// The instance.
+    #[prost(message, optional, tag = "1")]
+    pub instance: ::core::option::Option<Instance>,
+    /// The session that registered it, without `uses`. Absent if the instance has no lease.
+    #[prost(message, optional, tag = "2")]
+    pub session: ::core::option::Option<SessionInfo>,
+    /// Whether the drain was requested by an operator rather than by the instance itself.
+    #[prost(bool, tag = "3")]
+    pub drained: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainInstanceRequest {
+    /// Name of the service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// ID of the instance. The call fails with `NOT_FOUND` if it is not registered.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Ends the drain instead.
+    #[prost(bool, tag = "3")]
+    pub undo: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainInstanceResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListGroupsResponse {
+    /// The groups.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<GroupInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// Number of entries on all pages.
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+}
+/// A group and its size.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupInfo {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Number of members.
+    #[prost(uint32, tag = "2")]
+    pub members: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeGroupRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeGroupResponse {
+    /// The members, ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<MemberInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+/// A member of a group and its session.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberInfo {
+    /// The member.
+    #[prost(message, optional, tag = "1")]
+    pub member: ::core::option::Option<Member>,
+    /// Its session, without `uses`. Absent if the member has no lease.
+    #[prost(message, optional, tag = "2")]
+    pub session: ::core::option::Option<SessionInfo>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDoubleBarriersResponse {
+    /// The barriers.
+    #[prost(message, repeated, tag = "1")]
+    pub barriers: ::prost::alloc::vec::Vec<DoubleBarrierInfo>,
+    /// Cursor of the next page. Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// Number of entries on all pages.
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+}
+/// A double barrier and its participants.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DoubleBarrierInfo {
+    /// Name of the barrier.
+    #[prost(string, tag = "1")]
+    pub barrier: ::prost::alloc::string::String,
+    /// Number of participants that the barrier waits for.
+    #[prost(uint32, tag = "2")]
+    pub size: u32,
+    /// Number of participants that are present.
+    #[prost(uint32, tag = "3")]
+    pub present: u32,
+    /// Whether all participants have arrived.
+    #[prost(bool, tag = "4")]
+    pub ready: bool,
+    /// The 16 oldest participants and the newest one.
+    #[prost(message, repeated, tag = "5")]
+    pub members: ::prost::alloc::vec::Vec<Member>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetQueueActivityRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+}
+/// The recent history of a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueActivity {
+    /// The samples of up to an hour, oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub samples: ::prost::alloc::vec::Vec<QueueSample>,
+    /// Length of the interval that each sample covers, in milliseconds.
+    #[prost(uint32, tag = "2")]
+    pub step_ms: u32,
+}
+/// A queue's activity in one interval.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueSample {
+    /// End of the interval, as Unix time in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    /// Number of jobs at the end of the interval, without dead-lettered ones.
+    #[prost(uint64, tag = "2")]
+    pub depth: u64,
+    /// Number of dead-lettered jobs at the end of the interval.
+    #[prost(uint64, tag = "3")]
+    pub dead: u64,
+    /// Jobs that were pushed.
+    #[prost(uint64, tag = "4")]
+    pub pushed: u64,
+    /// Jobs that were acknowledged.
+    #[prost(uint64, tag = "5")]
+    pub completed: u64,
+    /// Attempts that failed.
+    #[prost(uint64, tag = "6")]
+    pub failed: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDiagnosticsRequest {}
+/// One member's data for a bug report.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Diagnostics {
+    /// Baton's version, with the commit.
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
+    /// The member's settings by flag name. Secrets are redacted.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The member's metrics, in Prometheus's text format.
+    #[prost(string, tag = "3")]
+    pub metrics: ::prost::alloc::string::String,
+}
+/// A claimed or dead-lettered job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Job {
+    /// ID of the job, unique within its queue.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Fencing token of the claim, required to acknowledge, fail or return the job. 0 for a dead-lettered job.
+    #[prost(int64, tag = "4")]
+    pub fencing_token: i64,
+    /// Number of this attempt, starting at 1.
+    #[prost(uint32, tag = "5")]
+    pub attempt: u32,
+    /// Reason for the last failure, or empty if there was none.
+    #[prost(string, tag = "6")]
+    pub last_error: ::prost::alloc::string::String,
+    /// Ordering group, or empty for none.
+    #[prost(string, tag = "7")]
+    pub group: ::prost::alloc::string::String,
+    /// Deduplication key, or empty for none.
+    #[prost(string, tag = "8")]
+    pub key: ::prost::alloc::string::String,
+    /// When the job was pushed, as Unix time in milliseconds. 0 if it was pushed by a client that does not record the time.
+    #[prost(uint64, tag = "9")]
+    pub enqueued_ms: u64,
+    /// Payload. The variant depends on the bytes, not on how the job was pushed.
+    #[prost(oneof = "job::Content", tags = "2, 3")]
+    pub content: ::core::option::Option<job::Content>,
+}
+/// Nested message and enum types in `Job`.
+pub mod job {
+    /// Payload. The variant depends on the bytes, not on how the job was pushed.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        /// A payload that is valid UTF-8.
+        #[prost(string, tag = "2")]
+        Text(::prost::alloc::string::String),
+        /// Any other payload.
+        #[prost(bytes, tag = "3")]
+        Data(::prost::bytes::Bytes),
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PushJobRequest {
@@ -2165,6 +2024,522 @@ pub struct RunJobsNowResponse {
     #[prost(string, repeated, tag = "2")]
     pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckFenceRequest {
+    /// Token to check.
+    #[prost(int64, tag = "4")]
+    pub fencing_token: i64,
+    /// Name of the resource. Required.
+    #[prost(oneof = "check_fence_request::Of", tags = "1, 2, 3")]
+    pub of: ::core::option::Option<check_fence_request::Of>,
+}
+/// Nested message and enum types in `CheckFenceRequest`.
+pub mod check_fence_request {
+    /// Name of the resource. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        #[prost(string, tag = "1")]
+        Lock(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Election(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Semaphore(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckFenceResponse {
+    /// Whether a current holder has the token. False for a waiter's token.
+    #[prost(bool, tag = "1")]
+    pub valid: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetLimitRequest {
+    /// Name of the semaphore.
+    #[prost(string, tag = "1")]
+    pub semaphore: ::prost::alloc::string::String,
+    /// Total number of permits. Minimum: 1.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetLimitResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LineRequest {
+    /// Name of the resource. Required.
+    #[prost(oneof = "line_request::Of", tags = "1, 2, 3")]
+    pub of: ::core::option::Option<line_request::Of>,
+}
+/// Nested message and enum types in `LineRequest`.
+pub mod line_request {
+    /// Name of the resource. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        #[prost(string, tag = "1")]
+        Lock(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Election(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Semaphore(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LineResponse {
+    /// Holders, then waiters, in FIFO order. Empty if the resource is free.
+    #[prost(message, repeated, tag = "1")]
+    pub places: ::prost::alloc::vec::Vec<Place>,
+    /// Candidates with a priority, in the order in which they would lead. Elections only. Empty if the caller may not read them.
+    #[prost(message, repeated, tag = "2")]
+    pub candidates: ::prost::alloc::vec::Vec<Place>,
+    /// Total number of permits. Semaphores only; 0 if no limit has been set.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WhyRequest {
+    /// Name of the resource. Required.
+    #[prost(oneof = "why_request::Of", tags = "1, 2, 3, 4")]
+    pub of: ::core::option::Option<why_request::Of>,
+}
+/// Nested message and enum types in `WhyRequest`.
+pub mod why_request {
+    /// Name of the resource. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        #[prost(string, tag = "1")]
+        Lock(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Election(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Semaphore(::prost::alloc::string::String),
+        #[prost(string, tag = "4")]
+        Queue(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WhyResponse {
+    /// Holders, then waiters, then candidates with a priority: at most 100 in total. For a queue, up to 100 claims and then up to
+    /// 100 idle workers.
+    #[prost(message, repeated, tag = "1")]
+    pub places: ::prost::alloc::vec::Vec<Place>,
+    /// Surrounding wait-for graph: what the sessions in `places` wait for elsewhere, which sessions wait for their other holds, and
+    /// so on transitively. Omits waits that the caller may not read. Empty if the graph is too large to search.
+    #[prost(message, repeated, tag = "2")]
+    pub waits: ::prost::alloc::vec::Vec<Wait>,
+    /// A deadlock that a session in `places` is part of or blocked by, or empty if none was found. Each entry waits for the next,
+    /// and the last waits for the first, so none proceeds until one gives up. `name` and `value` are empty where the caller may not
+    /// read them.
+    #[prost(message, repeated, tag = "3")]
+    pub deadlock: ::prost::alloc::vec::Vec<Wait>,
+    /// Whether the wait-for graph was too large to search. `waits` and `deadlock` are then empty, although there may be a deadlock.
+    #[prost(bool, tag = "4")]
+    pub incomplete: bool,
+}
+/// An edge of the wait-for graph.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Wait {
+    /// The waiting session.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+    /// The waiter's `value`.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    /// Name of the resource that the session waits for.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// A session that is ahead of the waiter in that wait queue.
+    #[prost(int64, tag = "4")]
+    pub behind: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseRequest {
+    /// Fencing token of the holder or waiter to remove. Does not match a waiting candidate with a priority.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+    /// Name of the resource. Required.
+    #[prost(oneof = "release_request::Of", tags = "1, 2, 4")]
+    pub of: ::core::option::Option<release_request::Of>,
+}
+/// Nested message and enum types in `ReleaseRequest`.
+pub mod release_request {
+    /// Name of the resource. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        #[prost(string, tag = "1")]
+        Lock(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Election(::prost::alloc::string::String),
+        #[prost(string, tag = "4")]
+        Semaphore(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseResponse {
+    /// False if no holder or waiter had the token.
+    #[prost(bool, tag = "1")]
+    pub released: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AskToReleaseRequest {
+    /// Free-form text that is passed to the holders.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    /// Asks only the holder with this fencing token. Default: all holders.
+    #[prost(int64, tag = "5")]
+    pub fencing_token: i64,
+    /// Name of the resource. Required.
+    #[prost(oneof = "ask_to_release_request::Of", tags = "1, 2, 3")]
+    pub of: ::core::option::Option<ask_to_release_request::Of>,
+}
+/// Nested message and enum types in `AskToReleaseRequest`.
+pub mod ask_to_release_request {
+    /// Name of the resource. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        #[prost(string, tag = "1")]
+        Lock(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Election(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Semaphore(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AskToReleaseResponse {
+    /// Number of holders that were asked.
+    #[prost(uint32, tag = "1")]
+    pub asked: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddGuardRequest {
+    /// Key prefix to protect, 1 to 4096 bytes.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the lock or election that writers must hold, 1 to 4096 bytes. The owner of a shard holds the lock
+    /// `baton.recipes/shards/GROUP/owners/SHARD`.
+    #[prost(string, tag = "2")]
+    pub lock: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddGuardResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveGuardRequest {
+    /// Prefix of the guard, exactly as it was added.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveGuardResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListGuardsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListGuardsResponse {
+    /// All write guards, ordered by prefix.
+    #[prost(message, repeated, tag = "1")]
+    pub guards: ::prost::alloc::vec::Vec<Guard>,
+}
+/// A write guard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Guard {
+    /// The protected key prefix.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the lock or election that writers must hold.
+    #[prost(string, tag = "2")]
+    pub lock: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepHistoryRequest {
+    /// Number of completed holds to retain; the oldest are dropped first. Maximum: 100,000. 0 disables recording and deletes the
+    /// history.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepHistoryResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryRequest {
+    /// Name of a lock or an election. Empty for all.
+    #[prost(string, tag = "1")]
+    pub lock: ::prost::alloc::string::String,
+    /// Pagination cursor: the `number` of the last hold of the previous page. 0 for the first page.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+    /// Returns the newest holds first.
+    #[prost(bool, tag = "3")]
+    pub newest_first: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryResponse {
+    /// Up to 1000 holds in order of acquisition, including those that are still active.
+    #[prost(message, repeated, tag = "1")]
+    pub holds: ::prost::alloc::vec::Vec<PastHold>,
+    /// Number of completed holds that the cluster retains, as set by `KeepHistory`. 0 if recording is disabled.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+}
+/// An entry of the hold history.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PastHold {
+    /// Sequence number, increasing in order of acquisition.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Name of the lock or election.
+    #[prost(string, tag = "2")]
+    pub lock: ::prost::alloc::string::String,
+    /// Fencing token of the hold.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+    /// ID of the holder's lease.
+    #[prost(int64, tag = "4")]
+    pub session: i64,
+    /// Label of the session, if it has one. Long labels are truncated.
+    #[prost(string, tag = "5")]
+    pub label: ::prost::alloc::string::String,
+    /// The holder's `value`. Long values are truncated.
+    #[prost(string, tag = "6")]
+    pub value: ::prost::alloc::string::String,
+    /// When the hold began, as Unix time in milliseconds. Timestamps come from the member that handled the request, so they are
+    /// subject to clock skew.
+    #[prost(int64, tag = "7")]
+    pub from_ms: i64,
+    /// When the hold ended, as Unix time in milliseconds. 0 while it is active.
+    #[prost(int64, tag = "8")]
+    pub until_ms: i64,
+    /// How the hold ended.
+    #[prost(enumeration = "past_hold::End", tag = "9")]
+    pub end: i32,
+}
+/// Nested message and enum types in `PastHold`.
+pub mod past_hold {
+    /// How a hold ended.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum End {
+        /// The hold is still active.
+        None = 0,
+        /// The holder or another client released the hold.
+        Released = 1,
+        /// The lease expired because it was not renewed in time.
+        Expired = 2,
+        /// The lease was revoked, for example because the session was closed.
+        Revoked = 3,
+    }
+    impl End {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::None => "NONE",
+                Self::Released => "RELEASED",
+                Self::Expired => "EXPIRED",
+                Self::Revoked => "REVOKED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "NONE" => Some(Self::None),
+                "RELEASED" => Some(Self::Released),
+                "EXPIRED" => Some(Self::Expired),
+                "REVOKED" => Some(Self::Revoked),
+                _ => None,
+            }
+        }
+    }
+}
+/// Exactly one of `prefix`, `queue` and `user` must be set, to at most 1024 bytes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaRequest {
+    /// Key prefix to limit. A write must fit the quotas of all its prefixes.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the job queue to limit.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the user whose request rate to limit. Takes effect while authentication is enabled.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    /// Maximum total size of the live keys and values of a prefix, or of the jobs of a queue. No limit if absent.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_bytes: ::core::option::Option<u64>,
+    /// Maximum number of live keys of a prefix, or of jobs of a queue in any state. No limit if absent.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_keys: ::core::option::Option<u64>,
+    /// Sustained requests per second that each member accepts from the user. At least 1.
+    #[prost(uint32, tag = "6")]
+    pub rate: u32,
+    /// Requests that each member accepts at once from a user who has been idle. Defaults to `rate`.
+    #[prost(uint32, tag = "7")]
+    pub burst: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaResponse {}
+/// Exactly one field must be set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveQuotaRequest {
+    /// Prefix of the quota, exactly as it was set.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the user.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveQuotaResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQuotasRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQuotasResponse {
+    /// Quotas on prefixes and queues in key order, then quotas on users by name.
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<Quota>,
+}
+/// A quota and its usage. Exactly one of `prefix`, `queue` and `user` is set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quota {
+    /// The limited key prefix.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Name of the limited queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Name of the limited user.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    /// Limit on `used_bytes`, if any.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_bytes: ::core::option::Option<u64>,
+    /// Limit on `used_keys`, if any.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_keys: ::core::option::Option<u64>,
+    /// Requests per second that each member accepts from the user.
+    #[prost(uint32, tag = "6")]
+    pub rate: u32,
+    /// Requests that each member accepts at once from the user.
+    #[prost(uint32, tag = "7")]
+    pub burst: u32,
+    /// Total size of the live keys and values. For a queue, only the payloads and their keys count.
+    #[prost(uint64, tag = "8")]
+    pub used_bytes: u64,
+    /// Number of live keys. A job counts as one key.
+    #[prost(uint64, tag = "9")]
+    pub used_keys: u64,
+}
+/// All callers of one rate limiter should pass the same `limit`, `period_ms` and `burst`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireRateRequest {
+    /// Name of the rate limiter.
+    #[prost(string, tag = "1")]
+    pub limiter: ::prost::alloc::string::String,
+    /// Number of permits per period. Minimum: 1.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    /// Length of the period, in milliseconds. Default: 1 s.
+    #[prost(uint64, tag = "3")]
+    pub period_ms: u64,
+    /// Maximum number of permits that accumulate while the limiter is idle. Default: `limit`.
+    #[prost(uint32, tag = "4")]
+    pub burst: u32,
+    /// Number of permits to acquire, at most `burst`. Default: 1.
+    #[prost(uint32, tag = "5")]
+    pub permits: u32,
+    /// Maximum time to wait, in milliseconds. 0 tries once without waiting. If unset, the call waits indefinitely.
+    #[prost(uint32, optional, tag = "6")]
+    pub wait_ms: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireRateResponse {
+    /// Whether the caller has the permits.
+    #[prost(bool, tag = "1")]
+    pub acquired: bool,
+    /// If `acquired` is false, the time in milliseconds until the permits would have been valid.
+    #[prost(uint64, tag = "2")]
+    pub retry_after_ms: u64,
+}
+/// The result of a run-once task.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OnceResult {
+    /// The variant depends on the bytes, not on how the result was stored.
+    #[prost(oneof = "once_result::Content", tags = "1, 2")]
+    pub content: ::core::option::Option<once_result::Content>,
+}
+/// Nested message and enum types in `OnceResult`.
+pub mod once_result {
+    /// The variant depends on the bytes, not on how the result was stored.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        /// A result that is valid UTF-8.
+        #[prost(string, tag = "1")]
+        Text(::prost::alloc::string::String),
+        /// Any other result.
+        #[prost(bytes, tag = "2")]
+        Data(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteOnceRequest {
+    /// Name of the task.
+    #[prost(string, tag = "1")]
+    pub once: ::prost::alloc::string::String,
+    /// Fencing token of the hold.
+    #[prost(int64, tag = "2")]
+    pub fencing_token: i64,
+    /// Result to store. Default: empty.
+    #[prost(oneof = "complete_once_request::Content", tags = "3, 4")]
+    pub content: ::core::option::Option<complete_once_request::Content>,
+}
+/// Nested message and enum types in `CompleteOnceRequest`.
+pub mod complete_once_request {
+    /// Result to store. Default: empty.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        #[prost(string, tag = "3")]
+        Text(::prost::alloc::string::String),
+        #[prost(bytes, tag = "4")]
+        Data(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteOnceResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOnceRequest {
+    /// Name of the task.
+    #[prost(string, tag = "1")]
+    pub once: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOnceResponse {
+    /// The stored result. Absent if the task has not completed.
+    #[prost(message, optional, tag = "1")]
+    pub result: ::core::option::Option<OnceResult>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetOnceRequest {
+    /// Name of the task.
+    #[prost(string, tag = "1")]
+    pub once: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetOnceResponse {
+    /// False if the task had no result.
+    #[prost(bool, tag = "1")]
+    pub forgotten: bool,
+}
 /// A schedule that pushes a job at each tick of a cron expression.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Schedule {
@@ -2434,324 +2809,179 @@ pub mod schedule_run {
         }
     }
 }
-/// All callers of one rate limiter should pass the same `limit`, `period_ms` and `burst`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AcquireRateRequest {
-    /// Name of the rate limiter.
-    #[prost(string, tag = "1")]
-    pub limiter: ::prost::alloc::string::String,
-    /// Number of permits per period. Minimum: 1.
-    #[prost(uint32, tag = "2")]
-    pub limit: u32,
-    /// Length of the period, in milliseconds. Default: 1 s.
-    #[prost(uint64, tag = "3")]
-    pub period_ms: u64,
-    /// Maximum number of permits that accumulate while the limiter is idle. Default: `limit`.
-    #[prost(uint32, tag = "4")]
-    pub burst: u32,
-    /// Number of permits to acquire, at most `burst`. Default: 1.
-    #[prost(uint32, tag = "5")]
-    pub permits: u32,
-    /// Maximum time to wait, in milliseconds. 0 tries once without waiting. If unset, the call waits indefinitely.
-    #[prost(uint32, optional, tag = "6")]
-    pub wait_ms: ::core::option::Option<u32>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AcquireRateResponse {
-    /// Whether the caller has the permits.
-    #[prost(bool, tag = "1")]
-    pub acquired: bool,
-    /// If `acquired` is false, the time in milliseconds until the permits would have been valid.
-    #[prost(uint64, tag = "2")]
-    pub retry_after_ms: u64,
-}
-/// The result of a run-once task.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OnceResult {
-    /// The variant depends on the bytes, not on how the result was stored.
-    #[prost(oneof = "once_result::Content", tags = "1, 2")]
-    pub content: ::core::option::Option<once_result::Content>,
-}
-/// Nested message and enum types in `OnceResult`.
-pub mod once_result {
-    /// The variant depends on the bytes, not on how the result was stored.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Content {
-        /// A result that is valid UTF-8.
-        #[prost(string, tag = "1")]
-        Text(::prost::alloc::string::String),
-        /// Any other result.
-        #[prost(bytes, tag = "2")]
-        Data(::prost::bytes::Bytes),
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CompleteOnceRequest {
-    /// Name of the task.
-    #[prost(string, tag = "1")]
-    pub once: ::prost::alloc::string::String,
-    /// Fencing token of the hold.
-    #[prost(int64, tag = "2")]
-    pub fencing_token: i64,
-    /// Result to store. Default: empty.
-    #[prost(oneof = "complete_once_request::Content", tags = "3, 4")]
-    pub content: ::core::option::Option<complete_once_request::Content>,
-}
-/// Nested message and enum types in `CompleteOnceRequest`.
-pub mod complete_once_request {
-    /// Result to store. Default: empty.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Content {
-        #[prost(string, tag = "3")]
-        Text(::prost::alloc::string::String),
-        #[prost(bytes, tag = "4")]
-        Data(::prost::bytes::Bytes),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CompleteOnceResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetOnceRequest {
-    /// Name of the task.
-    #[prost(string, tag = "1")]
-    pub once: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetOnceResponse {
-    /// The stored result. Absent if the task has not completed.
-    #[prost(message, optional, tag = "1")]
-    pub result: ::core::option::Option<OnceResult>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ForgetOnceRequest {
-    /// Name of the task.
-    #[prost(string, tag = "1")]
-    pub once: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ForgetOnceResponse {
-    /// False if the task had no result.
-    #[prost(bool, tag = "1")]
-    pub forgotten: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BarrierRequest {
-    /// Name of the barrier, which is also its key. The barrier is closed while the key exists, so a new barrier is open.
-    #[prost(string, tag = "1")]
-    pub barrier: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CloseBarrierResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OpenBarrierResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WaitAtBarrierResponse {
-    /// Whether the barrier has opened. True only in the last response.
-    #[prost(bool, tag = "1")]
-    pub open: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AddGuardRequest {
-    /// Key prefix to protect, 1 to 4096 bytes.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Name of the lock or election that writers must hold, 1 to 4096 bytes. The owner of a shard holds the lock
-    /// `baton.recipes/shards/GROUP/owners/SHARD`.
-    #[prost(string, tag = "2")]
-    pub lock: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AddGuardResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveGuardRequest {
-    /// Prefix of the guard, exactly as it was added.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveGuardResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListGuardsRequest {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListGuardsResponse {
-    /// All write guards, ordered by prefix.
-    #[prost(message, repeated, tag = "1")]
-    pub guards: ::prost::alloc::vec::Vec<Guard>,
-}
-/// A write guard.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Guard {
-    /// The protected key prefix.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Name of the lock or election that writers must hold.
-    #[prost(string, tag = "2")]
-    pub lock: ::prost::alloc::string::String,
-}
-/// Exactly one of `prefix`, `queue` and `user` must be set, to at most 1024 bytes.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetQuotaRequest {
-    /// Key prefix to limit. A write must fit the quotas of all its prefixes.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Name of the job queue to limit.
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Name of the user whose request rate to limit. Takes effect while authentication is enabled.
-    #[prost(string, tag = "3")]
-    pub user: ::prost::alloc::string::String,
-    /// Maximum total size of the live keys and values of a prefix, or of the jobs of a queue. No limit if absent.
-    #[prost(uint64, optional, tag = "4")]
-    pub max_bytes: ::core::option::Option<u64>,
-    /// Maximum number of live keys of a prefix, or of jobs of a queue in any state. No limit if absent.
-    #[prost(uint64, optional, tag = "5")]
-    pub max_keys: ::core::option::Option<u64>,
-    /// Sustained requests per second that each member accepts from the user. At least 1.
-    #[prost(uint32, tag = "6")]
-    pub rate: u32,
-    /// Requests that each member accepts at once from a user who has been idle. Defaults to `rate`.
-    #[prost(uint32, tag = "7")]
-    pub burst: u32,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetQuotaResponse {}
-/// Exactly one field must be set.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveQuotaRequest {
-    /// Prefix of the quota, exactly as it was set.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Name of the queue.
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Name of the user.
-    #[prost(string, tag = "3")]
-    pub user: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveQuotaResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListQuotasRequest {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListQuotasResponse {
-    /// Quotas on prefixes and queues in key order, then quotas on users by name.
-    #[prost(message, repeated, tag = "1")]
-    pub quotas: ::prost::alloc::vec::Vec<Quota>,
-}
-/// A quota and its usage. Exactly one of `prefix`, `queue` and `user` is set.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Quota {
-    /// The limited key prefix.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Name of the limited queue.
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Name of the limited user.
-    #[prost(string, tag = "3")]
-    pub user: ::prost::alloc::string::String,
-    /// Limit on `used_bytes`, if any.
-    #[prost(uint64, optional, tag = "4")]
-    pub max_bytes: ::core::option::Option<u64>,
-    /// Limit on `used_keys`, if any.
-    #[prost(uint64, optional, tag = "5")]
-    pub max_keys: ::core::option::Option<u64>,
-    /// Requests per second that each member accepts from the user.
-    #[prost(uint32, tag = "6")]
-    pub rate: u32,
-    /// Requests that each member accepts at once from the user.
-    #[prost(uint32, tag = "7")]
-    pub burst: u32,
-    /// Total size of the live keys and values. For a queue, only the payloads and their keys count.
-    #[prost(uint64, tag = "8")]
-    pub used_bytes: u64,
-    /// Number of live keys. A job counts as one key.
-    #[prost(uint64, tag = "9")]
-    pub used_keys: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FollowRequest {
-    /// Key prefix to follow. Must not be empty.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FollowResponse {
-    /// All values under the prefix, by key with the prefix removed. Entries that are not valid UTF-8 are omitted.
-    #[prost(btree_map = "string, string", tag = "1")]
-    pub values: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Revision of the store at which the values were read.
-    #[prost(int64, tag = "2")]
-    pub revision: i64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeepHistoryRequest {
-    /// Number of completed holds to retain; the oldest are dropped first. Maximum: 100,000. 0 disables recording and deletes the
-    /// history.
+pub struct OpenSessionRequest {
+    /// TTL in milliseconds: how long the holds outlive a client that has crashed. Default: 10 s. Minimum: three Raft heartbeat
+    /// intervals (`--heartbeat-interval`).
     #[prost(uint32, tag = "1")]
-    pub count: u32,
+    pub ttl_ms: u32,
+    /// Description of the client that operators see beside its holds, such as the host, PID and program. At most 1024 bytes.
+    #[prost(string, tag = "2")]
+    pub label: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeepHistoryResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HistoryRequest {
-    /// Name of a lock or an election. Empty for all.
-    #[prost(string, tag = "1")]
-    pub lock: ::prost::alloc::string::String,
-    /// Pagination cursor: the `number` of the last hold of the previous page. 0 for the first page.
-    #[prost(uint64, tag = "2")]
-    pub after: u64,
-    /// Returns the newest holds first.
-    #[prost(bool, tag = "3")]
-    pub newest_first: bool,
+pub struct OpenSessionResponse {
+    /// ID of the session, which is also the ID of its lease.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+    /// TTL of the session, in milliseconds.
+    #[prost(uint32, tag = "2")]
+    pub ttl_ms: u32,
+    /// As in `RenewSessionResponse`.
+    #[prost(uint32, tag = "3")]
+    pub safe_ms: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewSessionRequest {
+    /// ID of the session.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewSessionResponse {
+    /// Time in milliseconds during which the session cannot expire, counted from when the client sent this request. It is the TTL
+    /// less a margin for clock drift. If it passes without another renewal, the client must treat all of its holds as lost.
+    #[prost(uint32, tag = "1")]
+    pub safe_ms: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseSessionRequest {
+    /// ID of the session.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseSessionResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchSessionRequest {
+    /// ID of the session.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HistoryResponse {
-    /// Up to 1000 holds in order of acquisition, including those that are still active.
+pub struct WatchSessionResponse {
+    /// Holds whose status may have changed. A status that `Acquire` has returned is not necessarily repeated here, and a hold that
+    /// is absent has not changed.
     #[prost(message, repeated, tag = "1")]
-    pub holds: ::prost::alloc::vec::Vec<PastHold>,
-    /// Number of completed holds that the cluster retains, as set by `KeepHistory`. 0 if recording is disabled.
-    #[prost(uint32, tag = "2")]
-    pub count: u32,
+    pub holds: ::prost::alloc::vec::Vec<HoldStatus>,
+    /// The jobs that the session claims. Set in the first response and in keepalives.
+    #[prost(message, optional, tag = "2")]
+    pub claims: ::core::option::Option<Claims>,
 }
-/// An entry of the hold history.
+/// The jobs that a session claims at one revision. A claim whose fencing token is at most `revision`, and that is not listed, has
+/// ended, for example because the job was cancelled.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Claims {
+    /// Revision of the store.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// The claimed jobs.
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<Claim>,
+}
+/// A claimed job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PastHold {
-    /// Sequence number, increasing in order of acquisition.
-    #[prost(uint64, tag = "1")]
-    pub number: u64,
-    /// Name of the lock or election.
+pub struct Claim {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// ID of the job.
     #[prost(string, tag = "2")]
-    pub lock: ::prost::alloc::string::String,
-    /// Fencing token of the hold.
+    pub id: ::prost::alloc::string::String,
+    /// Fencing token of the claim.
     #[prost(int64, tag = "3")]
     pub fencing_token: i64,
-    /// ID of the holder's lease.
-    #[prost(int64, tag = "4")]
-    pub session: i64,
-    /// Label of the session, if it has one. Long labels are truncated.
-    #[prost(string, tag = "5")]
-    pub label: ::prost::alloc::string::String,
-    /// The holder's `value`. Long values are truncated.
-    #[prost(string, tag = "6")]
-    pub value: ::prost::alloc::string::String,
-    /// When the hold began, as Unix time in milliseconds. Timestamps come from the member that handled the request, so they are
-    /// subject to clock skew.
-    #[prost(int64, tag = "7")]
-    pub from_ms: i64,
-    /// When the hold ended, as Unix time in milliseconds. 0 while it is active.
-    #[prost(int64, tag = "8")]
-    pub until_ms: i64,
-    /// How the hold ended.
-    #[prost(enumeration = "past_hold::End", tag = "9")]
-    pub end: i32,
 }
-/// Nested message and enum types in `PastHold`.
-pub mod past_hold {
-    /// How a hold ended.
+/// Fields without a comment have the same meaning as in `HoldRequest`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AcquireRequest {
+    /// ID of the session. Required.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+    /// ID of the hold. Required. Use a counter that starts at 1 for each session, and take its next value just before the first
+    /// attempt: a new ID must exceed the ID of every hold that has ended, or the call fails with `STALE_HOLD_ID`.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// Worker to register. Required for a `shard_group`. Replaces any worker with the same ID.
+    #[prost(message, optional, tag = "18")]
+    pub worker: ::core::option::Option<ShardWorker>,
+    /// Fails with `BUSY` instead of joining the wait queue. A request for permits that loses a race can still be `WAITING`.
+    #[prost(bool, tag = "8")]
+    pub no_wait: bool,
+    /// ID of the session's enclosing hold, which the client will not release before this one, or 0 for none. Deadlock detection
+    /// follows these links, and treats the session's other holds as independent.
+    #[prost(uint64, tag = "9")]
+    pub parent: u64,
+    #[prost(string, tag = "10")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(bool, tag = "11")]
+    pub read: bool,
+    #[prost(string, repeated, tag = "12")]
+    pub also: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "13")]
+    pub permits: u32,
+    #[prost(uint32, tag = "14")]
+    pub limit: u32,
+    #[prost(message, optional, tag = "15")]
+    pub instance: ::core::option::Option<Instance>,
+    #[prost(string, tag = "16")]
+    pub member: ::prost::alloc::string::String,
+    /// Resource to acquire. Required.
+    #[prost(oneof = "acquire_request::What", tags = "3, 4, 5, 6, 7, 17")]
+    pub what: ::core::option::Option<acquire_request::What>,
+}
+/// Nested message and enum types in `AcquireRequest`.
+pub mod acquire_request {
+    /// Resource to acquire. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum What {
+        #[prost(string, tag = "3")]
+        Lock(::prost::alloc::string::String),
+        #[prost(string, tag = "4")]
+        Election(::prost::alloc::string::String),
+        #[prost(string, tag = "5")]
+        Semaphore(::prost::alloc::string::String),
+        #[prost(string, tag = "6")]
+        Service(::prost::alloc::string::String),
+        #[prost(string, tag = "7")]
+        Group(::prost::alloc::string::String),
+        /// Name of a shard group to join as `worker`. Never waits. Releasing the hold leaves the group, and the worker is asked to
+        /// release its shards.
+        #[prost(string, tag = "17")]
+        ShardGroup(::prost::alloc::string::String),
+    }
+}
+/// The status of one hold of a session.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HoldStatus {
+    /// ID of the hold.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Current state.
+    #[prost(enumeration = "hold_status::State", tag = "2")]
+    pub state: i32,
+    /// Fencing token of the hold, which is fixed when it joins the wait queue.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+    /// Key that represents the hold, as in `Held`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub key: ::prost::bytes::Bytes,
+    /// Cause of the loss. Set only if `state` is `LOST`.
+    #[prost(message, optional, tag = "5")]
+    pub lost: ::core::option::Option<Lost>,
+    /// The latest `AskToRelease` for this hold, if there was one.
+    #[prost(message, optional, tag = "6")]
+    pub release_requested: ::core::option::Option<ReleaseRequested>,
+    /// Whether the registered instance is draining.
+    #[prost(bool, tag = "7")]
+    pub draining: bool,
+    /// Whether a waiting hold needs more permits than the semaphore's limit, which was lowered. The client should release it.
+    #[prost(bool, tag = "8")]
+    pub exceeds_limit: bool,
+}
+/// Nested message and enum types in `HoldStatus`.
+pub mod hold_status {
+    /// A hold only moves forward through these states. Responses can arrive out of order, so ignore an earlier state.
     #[derive(
         Clone,
         Copy,
@@ -2764,888 +2994,658 @@ pub mod past_hold {
         ::prost::Enumeration
     )]
     #[repr(i32)]
-    pub enum End {
-        /// The hold is still active.
-        None = 0,
-        /// The holder or another client released the hold.
-        Released = 1,
-        /// The lease expired because it was not renewed in time.
-        Expired = 2,
-        /// The lease was revoked, for example because the session was closed.
-        Revoked = 3,
+    pub enum State {
+        /// Not a valid state.
+        Unspecified = 0,
+        /// The hold is in the wait queue.
+        Waiting = 1,
+        /// The resource is acquired, until the session's deadline.
+        Held = 2,
+        /// Another client has ended the hold or the wait.
+        Lost = 3,
     }
-    impl End {
+    impl State {
         /// String value of the enum field names used in the ProtoBuf definition.
         ///
         /// The values are not transformed in any way and thus are considered stable
         /// (if the ProtoBuf definition does not change) and safe for programmatic use.
         pub fn as_str_name(&self) -> &'static str {
             match self {
-                Self::None => "NONE",
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Waiting => "WAITING",
+                Self::Held => "HELD",
+                Self::Lost => "LOST",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "WAITING" => Some(Self::Waiting),
+                "HELD" => Some(Self::Held),
+                "LOST" => Some(Self::Lost),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseHoldRequest {
+    /// ID of the session.
+    #[prost(int64, tag = "1")]
+    pub session: i64,
+    /// ID of the hold.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseHoldResponse {
+    /// Set if the hold had already been lost. The retry of a successful call does not repeat it.
+    #[prost(message, optional, tag = "1")]
+    pub lost: ::core::option::Option<Lost>,
+}
+/// Setting a field that does not apply to the chosen kind of resource fails with `INVALID_ARGUMENT`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HoldRequest {
+    /// Instance to register. Required for a `service`.
+    #[prost(message, optional, tag = "16")]
+    pub instance: ::core::option::Option<Instance>,
+    /// Name under which to join a `group`. Required for a group, and must not contain `/`. Replaces any member with the same name.
+    /// Use `value` to publish other data.
+    #[prost(string, tag = "18")]
+    pub member: ::prost::alloc::string::String,
+    /// Acquires a `lock` in shared mode. Default: exclusive.
+    #[prost(bool, tag = "8")]
+    pub read: bool,
+    /// Additional locks to acquire together with `lock`, all or none. At most 60 locks in total. Two requests with overlapping sets
+    /// cannot deadlock each other.
+    #[prost(string, repeated, tag = "9")]
+    pub also: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of permits to acquire at once from a `semaphore`. Default: 1.
+    #[prost(uint32, tag = "11")]
+    pub permits: u32,
+    /// Initial total number of permits of a `semaphore`. Ignored if the semaphore already has a limit; see `SetLimit`. Default: 1.
+    #[prost(uint32, tag = "12")]
+    pub limit: u32,
+    /// Priority of a candidate in an `election`, from 0 (first) to 65535 (last). Ties are broken in FIFO order. Candidates without a
+    /// priority precede all candidates with one. A candidate never preempts the current leader.
+    #[prost(uint32, optional, tag = "13")]
+    pub priority: ::core::option::Option<u32>,
+    /// Value that other clients see for this holder or waiter, such as a host name. In an election, this is the value that the
+    /// leader proclaims. Ignored for a `service`.
+    #[prost(string, tag = "3")]
+    pub value: ::prost::alloc::string::String,
+    /// Maximum time to wait, in milliseconds, after which the call fails with `ABORTED`. 0 tries once without waiting. If unset, the
+    /// call waits indefinitely.
+    #[prost(uint32, optional, tag = "4")]
+    pub wait_ms: ::core::option::Option<u32>,
+    /// TTL of the lease, in milliseconds: how long the hold can outlive the member that serves the call. Default: 10 s. Minimum:
+    /// three Raft heartbeat intervals (`--heartbeat-interval`). Ignored if `session` is set.
+    #[prost(uint32, tag = "5")]
+    pub ttl_ms: u32,
+    /// Session of another call to join or resume, or 0 for a new session. Calls that share a session share one lease and count as
+    /// one client for deadlock detection: a call that would make the session wait for itself is rejected. Use one session per task
+    /// or thread. Do not request the same exclusive lock twice with one session, because both calls would hold it.
+    #[prost(int64, tag = "6")]
+    pub session: i64,
+    /// Fencing token of the hold or wait to resume, or 0 for a new request. Take it and `session` from the last response of the
+    /// interrupted call. Ignored without `session`.
+    #[prost(int64, tag = "14")]
+    pub fencing_token: i64,
+    /// Maximum number of attempts per job of a `queue`. A job that has already had this many is dead-lettered instead of delivered.
+    /// A claim that ends without an acknowledgement, failure or return counts as an attempt. Default: the queue's policy, or
+    /// unlimited.
+    #[prost(uint32, tag = "19")]
+    pub attempts: u32,
+    /// Maximum duration of the hold, in milliseconds from acquisition. Protects against a hung or suspended holder, whose connection
+    /// stays open. Default: unlimited, or for a `queue` the visibility timeout of its policy. Not allowed for a `service` or a `group`.
+    #[prost(uint32, tag = "20")]
+    pub time_limit_ms: u32,
+    /// Keeps the hold until the last `safe_until_ms` has passed if the call is cancelled or the connection closes. Without it, a
+    /// proxy that drops the connection releases the hold while the client still relies on it. Release explicitly with `Release`, by
+    /// finishing the job, or by deleting the key in `Held`. A waiter leaves the wait queue immediately either way. The server flag
+    /// `--keep-holds-on-disconnect` sets this for every request.
+    #[prost(bool, tag = "21")]
+    pub keep_on_disconnect: bool,
+    /// Resource to acquire. Required. Locks and elections share their names and keys with `v3lockpb.Lock` and
+    /// `v3electionpb.Election`.
+    #[prost(oneof = "hold_request::What", tags = "1, 2, 7, 10, 15, 17, 22")]
+    pub what: ::core::option::Option<hold_request::What>,
+}
+/// Nested message and enum types in `HoldRequest`.
+pub mod hold_request {
+    /// Resource to acquire. Required. Locks and elections share their names and keys with `v3lockpb.Lock` and
+    /// `v3electionpb.Election`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum What {
+        /// Name of a lock to acquire.
+        #[prost(string, tag = "1")]
+        Lock(::prost::alloc::string::String),
+        /// Name of an election to campaign in.
+        #[prost(string, tag = "2")]
+        Election(::prost::alloc::string::String),
+        /// Name of a queue whose next job to claim.
+        #[prost(string, tag = "7")]
+        Queue(::prost::alloc::string::String),
+        /// Name of a semaphore to acquire `permits` from.
+        #[prost(string, tag = "10")]
+        Semaphore(::prost::alloc::string::String),
+        /// Name of a service to register `instance` with. Never waits.
+        #[prost(string, tag = "15")]
+        Service(::prost::alloc::string::String),
+        /// Name of a group to join as `member`. Never waits.
+        #[prost(string, tag = "17")]
+        Group(::prost::alloc::string::String),
+        /// Name of a run-once task. The call acquires the task's lock, or ends with `completed` if the task has a result.
+        #[prost(string, tag = "22")]
+        Once(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HoldResponse {
+    /// Time in milliseconds during which no other client acquires the hold, even if the member fails, unless the hold is released. A
+    /// disconnect counts as a release unless `keep_on_disconnect` is set. Measured from when the server created the response, so
+    /// prefer `safe_until_ms`. 0 with `lost`.
+    #[prost(uint32, tag = "4")]
+    pub safe_ms: u32,
+    /// ID of the lease behind the hold.
+    #[prost(int64, tag = "5")]
+    pub session: i64,
+    /// Fencing token of the hold or of the waiter, for resuming the call. 0 until the call has joined the wait queue. A waiter keeps
+    /// its token when it acquires, except that a worker and a candidate with a priority get a new one.
+    #[prost(int64, tag = "7")]
+    pub fencing_token: i64,
+    /// End of `safe_ms`, in milliseconds since the call began. Add it to the time at which the client sent the request: the
+    /// resulting deadline is safe even if the response was delayed.
+    #[prost(uint64, tag = "8")]
+    pub safe_until_ms: u64,
+    /// Whether the registered instance is draining, for example after `batonctl service drain`. A change is sent immediately. The
+    /// drain carries over to a registration that replaces this one. After `lost` or an expired session, keep the instance drained by
+    /// registering it with the status `DRAINING`.
+    #[prost(bool, tag = "9")]
+    pub draining: bool,
+    /// Unset in a keepalive.
+    #[prost(oneof = "hold_response::Event", tags = "1, 2, 3, 6, 10")]
+    pub event: ::core::option::Option<hold_response::Event>,
+}
+/// Nested message and enum types in `HoldResponse`.
+pub mod hold_response {
+    /// Unset in a keepalive.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Event {
+        /// The client is waiting, or its position has changed.
+        #[prost(message, tag = "1")]
+        Waiting(super::Waiting),
+        /// The client has acquired the resource. Sent once per call.
+        #[prost(message, tag = "2")]
+        Held(super::Held),
+        /// The hold or the position in the wait queue has ended. This is the last response.
+        #[prost(message, tag = "3")]
+        Lost(super::Lost),
+        /// Another client has called `AskToRelease`.
+        #[prost(message, tag = "6")]
+        ReleaseRequested(super::ReleaseRequested),
+        /// The run-once task has completed. This is the last response.
+        #[prost(message, tag = "10")]
+        Completed(super::OnceResult),
+    }
+}
+/// The client's position in the wait queue. Changes are reported about once per second, and less often in very long queues.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Waiting {
+    /// Number of clients ahead of this one, including the holders. For a job queue, 0 means that this worker is first and is waiting
+    /// for a job.
+    #[prost(uint32, tag = "1")]
+    pub ahead: u32,
+}
+/// An acquired resource.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Held {
+    /// Fencing token of the hold. Greater than the token of every earlier exclusive holder.
+    #[prost(int64, tag = "1")]
+    pub fencing_token: i64,
+    /// Key that represents the hold; with `also`, the key of one of the locks. The hold lasts while this key exists with
+    /// `fencing_token` as its create revision. A service or group registration lasts while the key is attached to `session`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// The claimed job. Set only for a `queue`.
+    #[prost(message, optional, tag = "3")]
+    pub job: ::core::option::Option<Job>,
+    /// Stored limit of a `semaphore`, which applies even if the request names another. 0 for other resources.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+}
+/// The end of a hold or a wait. The client must stop any work that relies on the hold.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lost {
+    /// Human-readable cause, such as an expired lease, a forced release or an elapsed time limit.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// Machine-readable cause.
+    #[prost(enumeration = "lost::Code", tag = "2")]
+    pub code: i32,
+}
+/// Nested message and enum types in `Lost`.
+pub mod lost {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Code {
+        /// The member runs an older version that does not report a code.
+        Unspecified = 0,
+        /// The session's lease has expired or was revoked.
+        SessionExpired = 1,
+        /// The member could not renew the lease in time.
+        RenewalFailed = 2,
+        /// A client released the hold by its fencing token, deleted its key, or handed the leadership over.
+        Released = 3,
+        /// Another registration has replaced this one, or a client has removed it.
+        Replaced = 4,
+        /// The hold has reached its time limit.
+        TimeLimit = 5,
+        /// The user was deleted or has lost a permission.
+        PermissionDenied = 6,
+        /// The job has left the queue, because it was acknowledged, cancelled or purged.
+        JobRemoved = 7,
+        /// The claim has ended but the job remains, because it was failed or returned, or its claim was deleted.
+        ClaimEnded = 8,
+        /// The shard was not released within the drain timeout, or a client deleted the ownership.
+        Revoked = 9,
+    }
+    impl Code {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CODE_UNSPECIFIED",
+                Self::SessionExpired => "SESSION_EXPIRED",
+                Self::RenewalFailed => "RENEWAL_FAILED",
                 Self::Released => "RELEASED",
-                Self::Expired => "EXPIRED",
+                Self::Replaced => "REPLACED",
+                Self::TimeLimit => "TIME_LIMIT",
+                Self::PermissionDenied => "PERMISSION_DENIED",
+                Self::JobRemoved => "JOB_REMOVED",
+                Self::ClaimEnded => "CLAIM_ENDED",
                 Self::Revoked => "REVOKED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
         pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
             match value {
-                "NONE" => Some(Self::None),
+                "CODE_UNSPECIFIED" => Some(Self::Unspecified),
+                "SESSION_EXPIRED" => Some(Self::SessionExpired),
+                "RENEWAL_FAILED" => Some(Self::RenewalFailed),
                 "RELEASED" => Some(Self::Released),
-                "EXPIRED" => Some(Self::Expired),
+                "REPLACED" => Some(Self::Replaced),
+                "TIME_LIMIT" => Some(Self::TimeLimit),
+                "PERMISSION_DENIED" => Some(Self::PermissionDenied),
+                "JOB_REMOVED" => Some(Self::JobRemoved),
+                "CLAIM_ENDED" => Some(Self::ClaimEnded),
                 "REVOKED" => Some(Self::Revoked),
                 _ => None,
             }
         }
     }
 }
-/// A reference to a resource, such as a lock, a queue or a member.
+/// An advisory request to release. The hold is unaffected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Resource {
-    /// Type of the resource.
-    #[prost(enumeration = "resource::Kind", tag = "1")]
-    pub kind: i32,
-    /// Name of the resource.
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    /// Queue of a schedule. Empty for other resources, and for a cron job that clients run themselves.
-    #[prost(string, tag = "3")]
-    pub queue: ::prost::alloc::string::String,
-}
-/// Nested message and enum types in `Resource`.
-pub mod resource {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Kind {
-        /// The cluster as a whole. `name` is empty.
-        Cluster = 0,
-        /// A member of the cluster.
-        Member = 1,
-        /// A lock or an election, which have the same keys and share one namespace.
-        Lock = 2,
-        /// A semaphore.
-        Semaphore = 3,
-        /// A job queue.
-        Queue = 4,
-        /// A schedule, or a cron job that clients run themselves.
-        Schedule = 5,
-        /// A service.
-        Service = 6,
-        /// A group.
-        Group = 7,
-        /// A shard group.
-        ShardGroup = 8,
-        /// A double barrier.
-        DoubleBarrier = 9,
-        /// A command that runs under a lock and acquires further locks with a session of its own. `name` is empty.
-        NestedCommand = 10,
-    }
-    impl Kind {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Cluster => "CLUSTER",
-                Self::Member => "MEMBER",
-                Self::Lock => "LOCK",
-                Self::Semaphore => "SEMAPHORE",
-                Self::Queue => "QUEUE",
-                Self::Schedule => "SCHEDULE",
-                Self::Service => "SERVICE",
-                Self::Group => "GROUP",
-                Self::ShardGroup => "SHARD_GROUP",
-                Self::DoubleBarrier => "DOUBLE_BARRIER",
-                Self::NestedCommand => "NESTED_COMMAND",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "CLUSTER" => Some(Self::Cluster),
-                "MEMBER" => Some(Self::Member),
-                "LOCK" => Some(Self::Lock),
-                "SEMAPHORE" => Some(Self::Semaphore),
-                "QUEUE" => Some(Self::Queue),
-                "SCHEDULE" => Some(Self::Schedule),
-                "SERVICE" => Some(Self::Service),
-                "GROUP" => Some(Self::Group),
-                "SHARD_GROUP" => Some(Self::ShardGroup),
-                "DOUBLE_BARRIER" => Some(Self::DoubleBarrier),
-                "NESTED_COMMAND" => Some(Self::NestedCommand),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetOverviewRequest {
-    /// Threshold for the `LONG_HOLD` problem: how long a client has held a lock that has waiters, in milliseconds. Default: 60 s.
-    #[prost(uint64, optional, tag = "1")]
-    pub long_hold_ms: ::core::option::Option<u64>,
-    /// Threshold for the `BACKLOG` problem: how long a queue's oldest available job has waited, in milliseconds. Default: 60 s.
-    #[prost(uint64, optional, tag = "2")]
-    pub backlog_ms: ::core::option::Option<u64>,
-}
-/// The state of the cluster at a glance.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Overview {
-    /// The problems, most severe first: up to 100 of each kind.
-    #[prost(message, repeated, tag = "1")]
-    pub problems: ::prost::alloc::vec::Vec<Problem>,
-    /// Number of problems omitted from `problems`.
-    #[prost(uint64, tag = "2")]
-    pub problems_omitted: u64,
-    /// Baton's version on this member.
-    #[prost(string, tag = "3")]
-    pub version: ::prost::alloc::string::String,
-    /// The etcd version that this member reports to etcd's clients.
-    #[prost(string, tag = "4")]
-    pub etcd_version: ::prost::alloc::string::String,
-    /// Whether this member has reached a quorum during the call. If not, the other fields may be stale.
-    #[prost(bool, tag = "5")]
-    pub has_quorum: bool,
-    /// The members of the cluster, ordered by name.
-    #[prost(message, repeated, tag = "6")]
-    pub members: ::prost::alloc::vec::Vec<ClusterMember>,
-    /// Size of this member's store, as counted against the quota.
-    #[prost(uint64, tag = "7")]
-    pub store_bytes: u64,
-    /// This member's storage quota, or 0 if it has none.
-    #[prost(uint64, tag = "8")]
-    pub quota_bytes: u64,
-    /// Counts of the resources that the caller may read.
-    #[prost(message, optional, tag = "9")]
-    pub totals: ::core::option::Option<Totals>,
-}
-/// Counts across the cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Totals {
-    /// Locks, elections and semaphores.
-    #[prost(uint64, tag = "1")]
-    pub locks: u64,
-    /// Clients that wait for one of `locks`.
-    #[prost(uint64, tag = "2")]
-    pub waiters: u64,
-    /// Job queues.
-    #[prost(uint64, tag = "3")]
-    pub queues: u64,
-    /// Sum over all queues.
-    #[prost(message, optional, tag = "4")]
-    pub jobs: ::core::option::Option<QueueStatsResponse>,
-    /// Schedules and cron jobs.
-    #[prost(uint64, tag = "5")]
-    pub schedules: u64,
-    /// Services.
-    #[prost(uint64, tag = "6")]
-    pub services: u64,
-    /// Groups.
-    #[prost(uint64, tag = "7")]
-    pub groups: u64,
-    /// Shard groups.
-    #[prost(uint64, tag = "8")]
-    pub shard_groups: u64,
-}
-/// A member of the cluster, as the responding member sees it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClusterMember {
-    /// ID of the member.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Name of the member. Empty until it has started.
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    /// The member's advertised client URLs.
-    #[prost(string, repeated, tag = "3")]
-    pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether it is the Raft leader.
-    #[prost(bool, tag = "4")]
-    pub leader: bool,
-    /// Whether it is a learner, which does not vote.
-    #[prost(bool, tag = "5")]
-    pub learner: bool,
-    /// Whether it is the responding member.
-    #[prost(bool, tag = "6")]
-    pub responding: bool,
-    /// Whether it has replied to the responding member during the call.
-    #[prost(bool, tag = "7")]
-    pub reachable: bool,
-    /// The etcd version and the feature level that the member reported when it last started.
-    #[prost(string, tag = "8")]
-    pub version: ::prost::alloc::string::String,
-}
-/// A condition that needs an operator's attention.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Problem {
-    /// Type of the problem.
-    #[prost(enumeration = "problem::Kind", tag = "1")]
-    pub kind: i32,
-    /// Urgency of the problem.
-    #[prost(enumeration = "problem::Severity", tag = "2")]
-    pub severity: i32,
-    /// Human-readable description, including the name of the resource.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// The resource that has the problem.
-    #[prost(message, optional, tag = "4")]
-    pub resource: ::core::option::Option<Resource>,
-}
-/// Nested message and enum types in `Problem`.
-pub mod problem {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Kind {
-        /// A kind that this client does not know. `message` describes it.
-        Unspecified = 0,
-        /// The member cannot reach a quorum, so writes and linearizable reads fail.
-        NoQuorum = 1,
-        /// An alarm is raised.
-        Alarm = 2,
-        /// The wait-for graph has a cycle. `resource` is the one that the newest waiter in the cycle waits for.
-        Deadlock = 3,
-        /// A key that belongs to no client is first in the wait queue of a lock.
-        LockBlocked = 4,
-        /// A service has instances, but none is ready.
-        ServiceUnhealthy = 5,
-        /// A shard group has shards without an owner.
-        UnownedShards = 6,
-        /// A member does not reply.
-        MemberUnreachable = 7,
-        /// The store has used at least 80% of its quota.
-        StoreNearlyFull = 8,
-        /// A job has been available for 5 s, or `backlog_ms` if that is less, and no worker is busy or waiting.
-        NoWorkers = 9,
-        /// Jobs wait longer than `backlog_ms`, because the workers do not keep up or the queue is paused.
-        Backlog = 10,
-        /// A lock or a semaphore has waiters and has not changed hands for `long_hold_ms`. Elections are exempt. A lock
-        /// whose holder publishes a value may be an election, and is then only a `NOTICE`.
-        LongHold = 11,
-        /// A queue has dead-lettered jobs.
-        DeadJobs = 12,
-        /// The latest finished run of a schedule has failed.
-        ScheduleFailing = 13,
-        /// A schedule is overdue, or cannot run.
-        ScheduleOverdue = 14,
-        /// A member replies, but cannot sync, store or apply entries in time.
-        MemberUnhealthy = 15,
-        /// A member's clock differs from the cluster time by more than a second.
-        ClockSkew = 16,
-        /// A member has saved a diverged state, which may hold writes that the cluster lacks.
-        DivergedStateSaved = 17,
-    }
-    impl Kind {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "KIND_UNSPECIFIED",
-                Self::NoQuorum => "NO_QUORUM",
-                Self::Alarm => "ALARM",
-                Self::Deadlock => "DEADLOCK",
-                Self::LockBlocked => "LOCK_BLOCKED",
-                Self::ServiceUnhealthy => "SERVICE_UNHEALTHY",
-                Self::UnownedShards => "UNOWNED_SHARDS",
-                Self::MemberUnreachable => "MEMBER_UNREACHABLE",
-                Self::StoreNearlyFull => "STORE_NEARLY_FULL",
-                Self::NoWorkers => "NO_WORKERS",
-                Self::Backlog => "BACKLOG",
-                Self::LongHold => "LONG_HOLD",
-                Self::DeadJobs => "DEAD_JOBS",
-                Self::ScheduleFailing => "SCHEDULE_FAILING",
-                Self::ScheduleOverdue => "SCHEDULE_OVERDUE",
-                Self::MemberUnhealthy => "MEMBER_UNHEALTHY",
-                Self::ClockSkew => "CLOCK_SKEW",
-                Self::DivergedStateSaved => "DIVERGED_STATE_SAVED",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
-                "NO_QUORUM" => Some(Self::NoQuorum),
-                "ALARM" => Some(Self::Alarm),
-                "DEADLOCK" => Some(Self::Deadlock),
-                "LOCK_BLOCKED" => Some(Self::LockBlocked),
-                "SERVICE_UNHEALTHY" => Some(Self::ServiceUnhealthy),
-                "UNOWNED_SHARDS" => Some(Self::UnownedShards),
-                "MEMBER_UNREACHABLE" => Some(Self::MemberUnreachable),
-                "STORE_NEARLY_FULL" => Some(Self::StoreNearlyFull),
-                "NO_WORKERS" => Some(Self::NoWorkers),
-                "BACKLOG" => Some(Self::Backlog),
-                "LONG_HOLD" => Some(Self::LongHold),
-                "DEAD_JOBS" => Some(Self::DeadJobs),
-                "SCHEDULE_FAILING" => Some(Self::ScheduleFailing),
-                "SCHEDULE_OVERDUE" => Some(Self::ScheduleOverdue),
-                "MEMBER_UNHEALTHY" => Some(Self::MemberUnhealthy),
-                "CLOCK_SKEW" => Some(Self::ClockSkew),
-                "DIVERGED_STATE_SAVED" => Some(Self::DivergedStateSaved),
-                _ => None,
-            }
-        }
-    }
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Severity {
-        /// A resource is degraded.
-        Warning = 0,
-        /// A resource is unavailable.
-        Critical = 1,
-        /// Informational. Needs no action if the condition is intended.
-        Notice = 2,
-    }
-    impl Severity {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Warning => "WARNING",
-                Self::Critical => "CRITICAL",
-                Self::Notice => "NOTICE",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "WARNING" => Some(Self::Warning),
-                "CRITICAL" => Some(Self::Critical),
-                "NOTICE" => Some(Self::Notice),
-                _ => None,
-            }
-        }
-    }
-}
-/// The state of a lease, according to the leader.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaseStatus {
-    /// The granted TTL, in milliseconds.
-    #[prost(uint64, tag = "1")]
-    pub ttl_ms: u64,
-    /// Time until the lease expires unless it is renewed, in milliseconds, rounded down to whole seconds.
-    #[prost(uint64, tag = "2")]
-    pub remaining_ms: u64,
-    /// Whether the client renews on time. False once two thirds of the TTL have passed without a renewal.
-    #[prost(bool, tag = "3")]
-    pub renewing: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListLocksRequest {
-    /// Lists only entries whose name, or the label of one of whose holders or waiters, contains this text, ignoring case.
+pub struct ReleaseRequested {
+    /// The `reason` that was passed to `AskToRelease`.
     #[prost(string, tag = "1")]
-    pub filter: ::prost::alloc::string::String,
-    /// Pagination cursor: `next` of the previous page. Empty for the first page.
-    #[prost(string, tag = "2")]
-    pub after: ::prost::alloc::string::String,
-    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
-    #[prost(uint32, tag = "3")]
-    pub most: u32,
-    /// Order of the entries. Default: `NAME`.
-    #[prost(enumeration = "list_locks_request::Order", tag = "4")]
-    pub order: i32,
+    pub reason: ::prost::alloc::string::String,
 }
-/// Nested message and enum types in `ListLocksRequest`.
-pub mod list_locks_request {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Order {
-        /// By name.
-        Name = 0,
-        /// Most waiters first, then by name.
-        Waiters = 1,
-    }
-    impl Order {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Name => "NAME",
-                Self::Waiters => "WAITERS",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "NAME" => Some(Self::Name),
-                "WAITERS" => Some(Self::Waiters),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListLocksResponse {
-    /// The locks, elections and semaphores.
-    #[prost(message, repeated, tag = "1")]
-    pub locks: ::prost::alloc::vec::Vec<LockInfo>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-    /// Number of entries on all pages.
-    #[prost(uint64, tag = "3")]
-    pub total: u64,
-}
-/// A lock, election or semaphore and its status.
+/// The shards of a group and the timing of their moves. The names of groups, shards and workers have 1 to 128 bytes and no `/`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LockInfo {
-    /// Kind and name.
-    #[prost(message, optional, tag = "1")]
-    pub resource: ::core::option::Option<Resource>,
-    /// Number of holders.
-    #[prost(uint32, tag = "2")]
-    pub holders: u32,
-    /// Number of waiters, including candidates with a priority.
+pub struct ShardGroupConfig {
+    /// Number of shards, which are named `0`, `1` and so on. Maximum: 20,000. Cannot be combined with `names`.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// Names of the shards: at most 20,000, with at most 512 KiB in total.
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long an owner may keep a shard after it is asked to release, in milliseconds. After that, `SyncShards` no longer extends
+    /// the ownership, and the shard moves one session TTL later. Default: 30 s.
+    #[prost(uint32, optional, tag = "3")]
+    pub drain_timeout_ms: ::core::option::Option<u32>,
+    /// How long the shards of a worker that has left or expired wait for a worker with the same ID, in milliseconds. Meanwhile they
+    /// have no owner. Default: 0.
+    #[prost(uint32, optional, tag = "4")]
+    pub rejoin_delay_ms: ::core::option::Option<u32>,
+}
+/// A worker of a shard group. A group has at most 2,000 workers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardWorker {
+    /// ID within the group. Required. An ID that starts with `~` is temporary, so `rejoin_delay_ms` does not apply to it.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Address at which routers reach the worker, at most 256 bytes. An ownership keeps the address that it was granted with.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// Share of the shards, relative to the other workers. Default: 1. Maximum: 10,000.
     #[prost(uint32, tag = "3")]
-    pub waiters: u32,
-    /// The oldest holder, or the foreign key that blocks the wait queue. Absent if the resource is free.
-    #[prost(message, optional, tag = "4")]
-    pub holder: ::core::option::Option<Place>,
-    /// Lower bound on how long the oldest waiter has waited, in milliseconds.
-    #[prost(uint64, tag = "5")]
-    pub longest_wait_ms: u64,
-    /// Total number of permits. Semaphores only.
-    #[prost(uint32, tag = "6")]
-    pub limit: u32,
-    /// Number of permits that are held. Semaphores only.
-    #[prost(uint32, tag = "7")]
-    pub permits: u32,
-    /// Whether it appears to be an election. Exact for the holds of client-renewed sessions. For other clients, it is true if the
-    /// holder publishes a value or a candidate has a priority.
-    #[prost(bool, tag = "8")]
-    pub election: bool,
+    pub weight: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeLockRequest {
-    /// Pagination cursor: `next` of the previous page. Empty for the first page.
-    #[prost(string, tag = "4")]
-    pub after: ::prost::alloc::string::String,
-    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
-    #[prost(uint32, tag = "5")]
-    pub most: u32,
-    /// Name of the resource. Required.
-    #[prost(oneof = "describe_lock_request::Of", tags = "1, 2, 3")]
-    pub of: ::core::option::Option<describe_lock_request::Of>,
-}
-/// Nested message and enum types in `DescribeLockRequest`.
-pub mod describe_lock_request {
-    /// Name of the resource. Required.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Of {
-        #[prost(string, tag = "1")]
-        Lock(::prost::alloc::string::String),
-        #[prost(string, tag = "2")]
-        Election(::prost::alloc::string::String),
-        #[prost(string, tag = "3")]
-        Semaphore(::prost::alloc::string::String),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeLockResponse {
-    /// Holders, then waiters, then candidates with a priority.
-    #[prost(message, repeated, tag = "1")]
-    pub places: ::prost::alloc::vec::Vec<Place>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-    /// The summary.
-    #[prost(message, optional, tag = "3")]
-    pub info: ::core::option::Option<LockInfo>,
-    /// The wait-for graph around `places`, without the edges within this wait queue, and at most one deadlock.
-    #[prost(message, optional, tag = "4")]
-    pub graph: ::core::option::Option<WaitGraph>,
-    /// The write guards that require this lock, on prefixes that the caller may read.
-    #[prost(message, repeated, tag = "5")]
-    pub guards: ::prost::alloc::vec::Vec<Guard>,
+pub struct SetShardGroupRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Settings to change. Absent timeouts keep their stored value. If neither `count` nor `names` is set, the shards stay the same.
+    #[prost(message, optional, tag = "2")]
+    pub config: ::core::option::Option<ShardGroupConfig>,
+    /// Leaves an existing group unchanged, so that every worker may make this call at startup.
+    #[prost(bool, tag = "3")]
+    pub create_only: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetWaitGraphRequest {}
-/// The wait-for graph of clients, and its deadlocks.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WaitGraph {
-    /// Up to 500 edges. Omits the waiters that the caller may not read.
-    #[prost(message, repeated, tag = "1")]
-    pub edges: ::prost::alloc::vec::Vec<WaitEdge>,
-    /// Up to 100 deadlocks that involve a waiter that the caller may read.
-    #[prost(message, repeated, tag = "2")]
-    pub deadlocks: ::prost::alloc::vec::Vec<Deadlock>,
-    /// Whether edges were left out because of the limit.
-    #[prost(bool, tag = "3")]
-    pub truncated: bool,
-    /// Whether the graph was too large to search. It is then empty, although there may be a deadlock.
-    #[prost(bool, tag = "4")]
-    pub incomplete: bool,
+pub struct SetShardGroupResponse {
+    /// Whether the group was created or changed.
+    #[prost(bool, tag = "1")]
+    pub changed: bool,
 }
-/// A cycle in the wait-for graph.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Deadlock {
-    /// Each waiter waits for the next, and the last for the first. The first is the newest.
-    #[prost(message, repeated, tag = "1")]
-    pub edges: ::prost::alloc::vec::Vec<WaitEdge>,
-}
-/// An edge of the wait-for graph.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WaitEdge {
-    /// The waiting client.
+pub struct GetShardGroupRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Also returns the owner of each shard.
+    #[prost(bool, tag = "2")]
+    pub with_owners: bool,
+}
+/// A shard group and its status.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardGroupInfo {
+    /// The stored configuration.
     #[prost(message, optional, tag = "1")]
-    pub waiter: ::core::option::Option<WaitNode>,
-    /// A client that is ahead of `waiter` in the wait queue.
-    #[prost(message, optional, tag = "2")]
-    pub blocker: ::core::option::Option<WaitNode>,
-    /// The resource that `waiter` waits for. Absent if the caller may not read it.
-    #[prost(message, optional, tag = "3")]
-    pub resource: ::core::option::Option<Resource>,
-    /// Fencing token of the waiter in that wait queue, for `Release`.
+    pub config: ::core::option::Option<ShardGroupConfig>,
+    /// Every worker that is a member, owns a shard or is drained, ordered by ID.
+    #[prost(message, repeated, tag = "2")]
+    pub workers: ::prost::alloc::vec::Vec<ShardWorkerInfo>,
+    /// Number of shards without an owner.
+    #[prost(uint32, tag = "3")]
+    pub unowned: u32,
+    /// The ownerships, in key order, if the request has `with_owners`.
+    #[prost(message, repeated, tag = "4")]
+    pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
+}
+/// A worker and its status.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardWorkerInfo {
+    /// The worker. Only `id` is set if it is not a member.
+    #[prost(message, optional, tag = "1")]
+    pub worker: ::core::option::Option<ShardWorker>,
+    /// ID of the worker's session, or 0 if it is not a member.
+    #[prost(int64, tag = "2")]
+    pub session: i64,
+    /// Number of shards that the worker owns, including those that it has yet to release.
+    #[prost(uint32, tag = "3")]
+    pub shards: u32,
+    /// Whether an operator has drained the worker.
+    #[prost(bool, tag = "4")]
+    pub draining: bool,
+}
+/// The ownership of a shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardOwner {
+    /// Name of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// ID of the worker.
+    #[prost(string, tag = "2")]
+    pub worker: ::prost::alloc::string::String,
+    /// Address of the worker.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// Fencing token of the ownership. Greater than the token of every earlier owner of the shard.
     #[prost(int64, tag = "4")]
     pub fencing_token: i64,
-}
-/// A node of the wait-for graph: a session, or one hold of a client-renewed session.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WaitNode {
-    /// ID of the lease, or 0 for a key without one.
-    #[prost(int64, tag = "1")]
+    /// ID of the worker's session.
+    #[prost(int64, tag = "5")]
     pub session: i64,
-    /// Fencing token of the hold, or 0 for a whole session.
-    #[prost(int64, tag = "2")]
-    pub hold: i64,
-    /// Label of the session, as in `Place`.
-    #[prost(string, tag = "3")]
-    pub label: ::prost::alloc::string::String,
+    /// Current state.
+    #[prost(enumeration = "shard_owner::State", tag = "6")]
+    pub state: i32,
+}
+/// Nested message and enum types in `ShardOwner`.
+pub mod shard_owner {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The worker owns the shard.
+        Owned = 0,
+        /// The worker has been asked to release the shard.
+        Releasing = 1,
+        /// The drain timeout has passed. The ownership ends when its last deadline has passed.
+        Revoked = 2,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Owned => "OWNED",
+                Self::Releasing => "RELEASING",
+                Self::Revoked => "REVOKED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OWNED" => Some(Self::Owned),
+                "RELEASING" => Some(Self::Releasing),
+                "REVOKED" => Some(Self::Revoked),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListSessionsRequest {
-    /// Lists only sessions whose label or hexadecimal ID contains this text, ignoring case.
-    #[prost(string, tag = "1")]
-    pub filter: ::prost::alloc::string::String,
+pub struct ListShardGroupsRequest {
     /// Pagination cursor: `next` of the previous page. Empty for the first page.
-    #[prost(string, tag = "2")]
+    #[prost(string, tag = "1")]
     pub after: ::prost::alloc::string::String,
-    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
-    #[prost(uint32, tag = "3")]
-    pub most: u32,
+    /// Also returns `summaries`, and at most 100 groups.
+    #[prost(bool, tag = "2")]
+    pub with_summaries: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListSessionsResponse {
-    /// The sessions, ordered by ID, with up to 4 `uses` each.
-    #[prost(message, repeated, tag = "1")]
-    pub sessions: ::prost::alloc::vec::Vec<SessionInfo>,
+pub struct ListShardGroupsResponse {
+    /// Names of up to 1000 groups, in key order.
+    #[prost(string, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Cursor of the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
+    /// One entry for each of `groups`, if the request has `with_summaries`.
+    #[prost(message, repeated, tag = "3")]
+    pub summaries: ::prost::alloc::vec::Vec<ShardGroupSummary>,
+}
+/// The size and health of a shard group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardGroupSummary {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Number of shards.
+    #[prost(uint32, tag = "2")]
+    pub shards: u32,
+    /// Number of shards without an owner.
+    #[prost(uint32, tag = "3")]
+    pub unowned: u32,
+    /// Number of workers that are members, including drained ones.
+    #[prost(uint32, tag = "4")]
+    pub workers: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteShardGroupRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeSessionRequest {
-    /// ID of the lease.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-}
-/// A lease and the resources that depend on it.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SessionInfo {
-    /// ID of the lease.
-    #[prost(int64, tag = "1")]
-    pub session: i64,
-    /// Label of the session, as in `Place`.
-    #[prost(string, tag = "2")]
-    pub label: ::prost::alloc::string::String,
-    /// State of the lease. Absent if the leader did not reply.
-    #[prost(message, optional, tag = "3")]
-    pub lease: ::core::option::Option<LeaseStatus>,
-    /// Resources that the session holds, waits for or is a member of. Omits those that the caller may not read. At most 1000.
-    #[prost(message, repeated, tag = "4")]
-    pub uses: ::prost::alloc::vec::Vec<SessionUse>,
-    /// Whether `uses` was truncated.
-    #[prost(bool, tag = "5")]
-    pub truncated: bool,
-}
-/// A session's hold on, wait for or membership in a resource.
+pub struct DeleteShardGroupResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SessionUse {
-    /// The resource.
-    #[prost(message, optional, tag = "1")]
-    pub resource: ::core::option::Option<Resource>,
-    /// Whether the session waits for a lock, a permit or a job, rather than holds one or is a member.
-    #[prost(bool, tag = "2")]
-    pub waits: bool,
-    /// Create revision of the session's key.
-    #[prost(int64, tag = "3")]
-    pub fencing_token: i64,
-    /// ID of the job, the instance, the member or the shard worker, if there is one.
-    #[prost(string, tag = "4")]
-    pub id: ::prost::alloc::string::String,
-}
-/// A request for one page of a list that is ordered by name.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListRequest {
-    /// Lists only entries whose name contains this text, ignoring case.
+pub struct DrainShardWorkerRequest {
+    /// Name of the group.
     #[prost(string, tag = "1")]
-    pub filter: ::prost::alloc::string::String,
-    /// Pagination cursor: `next` of the previous page. Empty for the first page.
+    pub group: ::prost::alloc::string::String,
+    /// ID of the worker, which need not be a member at present.
     #[prost(string, tag = "2")]
-    pub after: ::prost::alloc::string::String,
-    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
-    #[prost(uint32, tag = "3")]
-    pub most: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListServicesResponse {
-    /// The services.
-    #[prost(message, repeated, tag = "1")]
-    pub services: ::prost::alloc::vec::Vec<ServiceInfo>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-    /// Number of entries on all pages.
-    #[prost(uint64, tag = "3")]
-    pub total: u64,
-}
-/// A service and the number of its instances in each status.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ServiceInfo {
-    /// Name of the service.
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// Instances that are `READY`.
-    #[prost(uint32, tag = "2")]
-    pub ready: u32,
-    /// Instances that are `DRAINING`.
-    #[prost(uint32, tag = "3")]
-    pub draining: u32,
-    /// Instances that are `FAILING`.
-    #[prost(uint32, tag = "4")]
-    pub failing: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeServiceRequest {
-    /// Name of the service.
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// Pagination cursor: `next` of the previous page. Empty for the first page.
-    #[prost(string, tag = "2")]
-    pub after: ::prost::alloc::string::String,
-    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
-    #[prost(uint32, tag = "3")]
-    pub most: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeServiceResponse {
-    /// The instances, in key order.
-    #[prost(message, repeated, tag = "1")]
-    pub instances: ::prost::alloc::vec::Vec<InstanceInfo>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-}
-/// An instance and its session.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct InstanceInfo {
-    /// The instance.
-    #[prost(message, optional, tag = "1")]
-    pub instance: ::core::option::Option<Instance>,
-    /// The session that registered it, without `uses`. Absent if the instance has no lease.
-    #[prost(message, optional, tag = "2")]
-    pub session: ::core::option::Option<SessionInfo>,
-    /// Whether the drain was requested by an operator rather than by the instance itself.
-    #[prost(bool, tag = "3")]
-    pub drained: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DrainInstanceRequest {
-    /// Name of the service.
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// ID of the instance. The call fails with `NOT_FOUND` if it is not registered.
-    #[prost(string, tag = "2")]
-    pub id: ::prost::alloc::string::String,
+    pub worker: ::prost::alloc::string::String,
     /// Ends the drain instead.
     #[prost(bool, tag = "3")]
     pub undo: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DrainInstanceResponse {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListGroupsResponse {
-    /// The groups.
-    #[prost(message, repeated, tag = "1")]
-    pub groups: ::prost::alloc::vec::Vec<GroupInfo>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-    /// Number of entries on all pages.
-    #[prost(uint64, tag = "3")]
-    pub total: u64,
+pub struct DrainShardWorkerResponse {
+    /// Whether a worker with this ID is currently a member of the group.
+    #[prost(bool, tag = "1")]
+    pub is_member: bool,
 }
-/// A group and its size.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GroupInfo {
+pub struct SyncShardsRequest {
     /// Name of the group.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// Number of members.
-    #[prost(uint32, tag = "2")]
-    pub members: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeGroupRequest {
-    /// Name of the group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// Pagination cursor: `next` of the previous page. Empty for the first page.
-    #[prost(string, tag = "2")]
-    pub after: ::prost::alloc::string::String,
-    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
-    #[prost(uint32, tag = "3")]
-    pub most: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeGroupResponse {
-    /// The members, ordered by name.
-    #[prost(message, repeated, tag = "1")]
-    pub members: ::prost::alloc::vec::Vec<MemberInfo>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-}
-/// A member of a group and its session.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct MemberInfo {
-    /// The member.
-    #[prost(message, optional, tag = "1")]
-    pub member: ::core::option::Option<Member>,
-    /// Its session, without `uses`. Absent if the member has no lease.
-    #[prost(message, optional, tag = "2")]
-    pub session: ::core::option::Option<SessionInfo>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListDoubleBarriersResponse {
-    /// The barriers.
-    #[prost(message, repeated, tag = "1")]
-    pub barriers: ::prost::alloc::vec::Vec<DoubleBarrierInfo>,
-    /// Cursor of the next page. Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next: ::prost::alloc::string::String,
-    /// Number of entries on all pages.
-    #[prost(uint64, tag = "3")]
-    pub total: u64,
-}
-/// A double barrier and its participants.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DoubleBarrierInfo {
-    /// Name of the barrier.
-    #[prost(string, tag = "1")]
-    pub barrier: ::prost::alloc::string::String,
-    /// Number of participants that the barrier waits for.
-    #[prost(uint32, tag = "2")]
-    pub size: u32,
-    /// Number of participants that are present.
-    #[prost(uint32, tag = "3")]
-    pub present: u32,
-    /// Whether all participants have arrived.
-    #[prost(bool, tag = "4")]
-    pub ready: bool,
-    /// The 16 oldest participants and the newest one.
-    #[prost(message, repeated, tag = "5")]
-    pub members: ::prost::alloc::vec::Vec<Member>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetQueueActivityRequest {
-    /// Name of the queue.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-}
-/// The recent history of a queue.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueActivity {
-    /// The samples of up to an hour, oldest first.
-    #[prost(message, repeated, tag = "1")]
-    pub samples: ::prost::alloc::vec::Vec<QueueSample>,
-    /// Length of the interval that each sample covers, in milliseconds.
-    #[prost(uint32, tag = "2")]
-    pub step_ms: u32,
-}
-/// A queue's activity in one interval.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueSample {
-    /// End of the interval, as Unix time in milliseconds.
-    #[prost(uint64, tag = "1")]
-    pub time_ms: u64,
-    /// Number of jobs at the end of the interval, without dead-lettered ones.
-    #[prost(uint64, tag = "2")]
-    pub depth: u64,
-    /// Number of dead-lettered jobs at the end of the interval.
-    #[prost(uint64, tag = "3")]
-    pub dead: u64,
-    /// Jobs that were pushed.
-    #[prost(uint64, tag = "4")]
-    pub pushed: u64,
-    /// Jobs that were acknowledged.
-    #[prost(uint64, tag = "5")]
-    pub completed: u64,
-    /// Attempts that failed.
-    #[prost(uint64, tag = "6")]
-    pub failed: u64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetDiagnosticsRequest {}
-/// One member's data for a bug report.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Diagnostics {
-    /// Baton's version, with the commit.
-    #[prost(string, tag = "1")]
-    pub version: ::prost::alloc::string::String,
-    /// The member's settings by flag name. Secrets are redacted.
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub settings: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// The member's metrics, in Prometheus's text format.
+    /// ID of the worker's session.
+    #[prost(int64, tag = "2")]
+    pub session: i64,
+    /// ID of the worker.
     #[prost(string, tag = "3")]
-    pub metrics: ::prost::alloc::string::String,
+    pub worker: ::prost::alloc::string::String,
+    /// `version` of the last response, or 0 for the first call.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// How long to wait for a change from `version`, in milliseconds. The server waits at most a third of the session's TTL.
+    #[prost(uint32, tag = "5")]
+    pub wait_ms: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SyncShardsResponse {
+    /// All shards that the worker owns, unless `unchanged` is set. An ownership that is no longer listed is lost. One that the worker
+    /// has just released can still be listed, so never start work twice for the same shard and fencing token.
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
+    /// Opaque version of `shards`, to send in the next request.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Whether `version` equals the `version` of the request, in which case `shards` is omitted.
+    #[prost(bool, tag = "3")]
+    pub unchanged: bool,
+    /// Whether the worker is registered with this session.
+    #[prost(bool, tag = "4")]
+    pub is_member: bool,
+    /// Time in milliseconds during which the worker's shards are not granted to another worker while its session lives, counted from
+    /// when the client sent this request. An ownership is safe until the earlier of this deadline and the session's.
+    #[prost(uint32, tag = "5")]
+    pub safe_ms: u32,
+}
+/// A shard that a worker owns.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OwnedShard {
+    /// Name of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// Fencing token of the ownership.
+    #[prost(int64, tag = "2")]
+    pub fencing_token: i64,
+    /// Key that represents the ownership, as in `Held`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    /// Whether the worker must finish its work on the shard and release it.
+    #[prost(bool, tag = "4")]
+    pub release_requested: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleaseShardsRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// ID of the worker's session.
+    #[prost(int64, tag = "2")]
+    pub session: i64,
+    /// Ownerships to end, at most 20,000. Only `shard` and `fencing_token` are used.
+    #[prost(message, repeated, tag = "3")]
+    pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseShardsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindShardOwnerRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The shard. Required.
+    #[prost(oneof = "find_shard_owner_request::Of", tags = "2, 3")]
+    pub of: ::core::option::Option<find_shard_owner_request::Of>,
+}
+/// Nested message and enum types in `FindShardOwnerRequest`.
+pub mod find_shard_owner_request {
+    /// The shard. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        /// Name of the shard.
+        #[prost(string, tag = "2")]
+        Shard(::prost::alloc::string::String),
+        /// An application key, for a group with a `count`. Its shard is the jump consistent hash of the 64-bit FNV-1a hash of the
+        /// key's UTF-8 bytes.
+        #[prost(string, tag = "3")]
+        Key(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindShardOwnerResponse {
+    /// Name of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// The owner, or absent if there is none at present.
+    #[prost(message, optional, tag = "2")]
+    pub owner: ::core::option::Option<ShardOwner>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchShardOwnersRequest {
+    /// Name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+/// A batch of changes to a shard group. Empty in a keepalive.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardOwnerChanges {
+    /// Whether this response replaces everything that the client knows. Set in the first response, and possibly in later ones.
+    #[prost(bool, tag = "1")]
+    pub snapshot: bool,
+    /// The configuration, in a snapshot or if it has changed. It has no shards if the group does not exist.
+    #[prost(message, optional, tag = "2")]
+    pub config: ::core::option::Option<ShardGroupConfig>,
+    /// Names of the shards whose ownership has ended. Apply these before `owners`.
+    #[prost(string, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Ownerships that have begun or changed.
+    #[prost(message, repeated, tag = "4")]
+    pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
 }
 /// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3816,19 +3816,14 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "GetCapabilities"));
             self.inner.unary(req, path, codec).await
         }
-        /// Opens a session: a lease that the client renews, and that owns the client's holds. A hold ends only when it is released or
-        /// the session expires, never because a connection closes. A process needs one session for all of its threads. To claim jobs
-        /// with a session, use `NextJobs` with `client_renews`.
+        /// Closes a barrier, so that `WaitAtBarrier` blocks until it is opened. Succeeds if the barrier is already closed.
         ///
-        /// Safe to retry without a request ID, because an unused session expires. Fails with `UNIMPLEMENTED` until all members support
-        /// sessions.
-        ///
-        /// POST /v1/session/open
-        pub async fn open_session(
+        /// POST /v1/barrier/close
+        pub async fn close_barrier(
             &mut self,
-            request: impl tonic::IntoRequest<super::OpenSessionRequest>,
+            request: impl tonic::IntoRequest<super::BarrierRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::OpenSessionResponse>,
+            tonic::Response<super::CloseBarrierResponse>,
             tonic::Status,
         > {
             self.inner
@@ -3841,22 +3836,21 @@ pub mod baton_client {
                 })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/OpenSession",
+                "/baton.v1.Baton/CloseBarrier",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "OpenSession"));
+                .insert(GrpcMethod::new("baton.v1.Baton", "CloseBarrier"));
             self.inner.unary(req, path, codec).await
         }
-        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never shed or rate limited. Fails with
-        /// `NOT_FOUND` if the session has expired, in which case its holds are lost.
+        /// Opens a barrier and unblocks all of its waiters. Succeeds if the barrier is already open.
         ///
-        /// POST /v1/session/renew
-        pub async fn renew_session(
+        /// POST /v1/barrier/open
+        pub async fn open_barrier(
             &mut self,
-            request: impl tonic::IntoRequest<super::RenewSessionRequest>,
+            request: impl tonic::IntoRequest<super::BarrierRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::RenewSessionResponse>,
+            tonic::Response<super::OpenBarrierResponse>,
             tonic::Status,
         > {
             self.inner
@@ -3869,21 +3863,22 @@ pub mod baton_client {
                 })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/RenewSession",
+                "/baton.v1.Baton/OpenBarrier",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "RenewSession"));
+                .insert(GrpcMethod::new("baton.v1.Baton", "OpenBarrier"));
             self.inner.unary(req, path, codec).await
         }
-        /// Closes a session and releases all of its holds. Idempotent.
+        /// Waits until a barrier is open. While it is closed, sends `open: false` immediately and every 10 s as a keepalive. The stream
+        /// ends after `open: true`.
         ///
-        /// POST /v1/session/close
-        pub async fn close_session(
+        /// POST /v1/barrier/wait
+        pub async fn wait_at_barrier(
             &mut self,
-            request: impl tonic::IntoRequest<super::CloseSessionRequest>,
+            request: impl tonic::IntoRequest<super::BarrierRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::CloseSessionResponse>,
+            tonic::Response<tonic::codec::Streaming<super::WaitAtBarrierResponse>>,
             tonic::Status,
         > {
             self.inner
@@ -3896,630 +3891,12 @@ pub mod baton_client {
                 })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/CloseSession",
+                "/baton.v1.Baton/WaitAtBarrier",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "CloseSession"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streams the status of a session's holds: a snapshot of all holds, then each change, and a keepalive every third of the TTL,
-        /// at most 10 s apart. The stream does not renew the session, and closing it releases nothing. To resume after an error, call
-        /// again on any member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
-        ///
-        /// POST /v1/session/watch
-        pub async fn watch_session(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WatchSessionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WatchSessionResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/WatchSession",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "WatchSession"));
+                .insert(GrpcMethod::new("baton.v1.Baton", "WaitAtBarrier"));
             self.inner.server_streaming(req, path, codec).await
-        }
-        /// Acquires a lock, permits, a leadership or a registration for a session, or joins its wait queue. The call does not wait:
-        /// `WatchSession` reports when a waiting hold is granted. Holds of one session exclude each other like those of two sessions.
-        ///
-        /// Idempotent by `id`. A retry on any member returns the hold's current status, so a lost hold is never granted again. End every
-        /// hold with `ReleaseHold`, even if it was lost or this call failed, unless the reason was `BUSY` or `STALE_HOLD_ID`.
-        ///
-        /// Fails with `ABORTED` if `no_wait` finds the resource busy, if waiting would deadlock, or if `id` is stale; with `NOT_FOUND` if
-        /// the session has expired; and with `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
-        ///
-        /// POST /v1/session/acquire
-        pub async fn acquire(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AcquireRequest>,
-        ) -> std::result::Result<tonic::Response<super::HoldStatus>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Acquire");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Acquire"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Ends a hold of a session, whether it is waiting, held or lost. Afterwards, an `Acquire` with its ID has no effect, even if it
-        /// was sent earlier and arrives late. Idempotent.
-        ///
-        /// POST /v1/session/release
-        pub async fn release_hold(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReleaseHoldRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseHoldResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ReleaseHold",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "ReleaseHold"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streams the leader of an election: immediately, after changes, and every 10 s as a keepalive. The first response is
-        /// linearizable, and intermediate leaders may be skipped. To resume after an error, call again.
-        ///
-        /// POST /v1/election/observe
-        pub async fn observe_election(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ObserveElectionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ObserveElectionResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ObserveElection",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "ObserveElection"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
-        /// with `Acquire`. The owner of a removed shard is asked to release it, as in a rebalance. Fails with `NOT_FOUND` if the group
-        /// does not exist and the request has no shards.
-        ///
-        /// POST /v1/shards/set
-        pub async fn set_shard_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetShardGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetShardGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/SetShardGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "SetShardGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns a shard group's configuration and workers at one revision. Fails with `NOT_FOUND` if the group does not exist.
-        ///
-        /// POST /v1/shards/get
-        pub async fn get_shard_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetShardGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::ShardGroupInfo>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/GetShardGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "GetShardGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists one page of the names of shard groups. Omits groups that the caller may not read.
-        ///
-        /// POST /v1/shards/list
-        pub async fn list_shard_groups(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListShardGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListShardGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ListShardGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "ListShardGroups"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a shard group. Idempotent. Fails with `FAILED_PRECONDITION` while the group has a worker or an owner.
-        ///
-        /// POST /v1/shards/delete
-        pub async fn delete_shard_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteShardGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteShardGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/DeleteShardGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "DeleteShardGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Drains a worker: moves its shards to other workers and assigns it no new ones. `undo` ends the drain. The drain persists across
-        /// restarts of the worker.
-        ///
-        /// POST /v1/shards/drain
-        pub async fn drain_shard_worker(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DrainShardWorkerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DrainShardWorkerResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/DrainShardWorker",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "DrainShardWorker"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the shards that a worker owns, and extends their deadline. A worker calls this in a loop, one call at a time, for as
-        /// long as it is a member or owns a shard. The call is a linearizable read that writes nothing and does not renew the session.
-        /// Fails with `NOT_FOUND` if the session has expired.
-        ///
-        /// POST /v1/shards/sync
-        pub async fn sync_shards(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SyncShardsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SyncShardsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/SyncShards",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SyncShards"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, even if the ownership
-        /// was lost. Idempotent.
-        ///
-        /// POST /v1/shards/release
-        pub async fn release_shards(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReleaseShardsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseShardsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ReleaseShards",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "ReleaseShards"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the owner of one shard. Fails with `NOT_FOUND` if the group or the shard does not exist.
-        ///
-        /// POST /v1/shards/owner
-        pub async fn find_shard_owner(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FindShardOwnerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindShardOwnerResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/FindShardOwner",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "FindShardOwner"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streams a snapshot of a group's configuration and owners, then the changes, and about every 10 s a keepalive. Changes are
-        /// coalesced into at most one response per 100 ms. To resume after an error, call again.
-        ///
-        /// POST /v1/shards/watch
-        pub async fn watch_shard_owners(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WatchShardOwnersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ShardOwnerChanges>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/WatchShardOwners",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "WatchShardOwners"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Acquires a lock, permits, a leadership, a job or a registration, and holds it while the stream is open. The server grants and
-        /// renews the lease. By default, the hold is released as soon as the call is cancelled or the connection closes; see
-        /// `keep_on_disconnect`. This suits `curl` and short scripts. Behind a proxy, which can close the connection of a live client or
-        /// keep that of a dead one open, use `OpenSession` and `Acquire`.
-        ///
-        /// The server sends a response for each event, and a keepalive after each lease renewal, every third of `ttl_ms`. If the last
-        /// `safe_until_ms` passes without another response, the client must assume that it has lost the hold.
-        ///
-        /// If the member fails, resume on another member before the lease expires: repeat the request with the `session` and
-        /// `fencing_token` of the last response. The client keeps its hold or its position in the wait queue. If that has ended in the
-        /// meantime, the response is `lost`: resuming never grants a new token or another job.
-        ///
-        /// Fails with `ABORTED` if `wait_ms` elapses or if waiting would deadlock, `NOT_FOUND` if `session` has expired, and
-        /// `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
-        ///
-        /// POST /v1/hold
-        pub async fn hold(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HoldRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::HoldResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Hold");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Hold"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Lists the holders and waiters of a lock, election or semaphore in FIFO order.
-        ///
-        /// POST /v1/line
-        pub async fn line(
-            &mut self,
-            request: impl tonic::IntoRequest<super::LineRequest>,
-        ) -> std::result::Result<tonic::Response<super::LineResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Line");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Line"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Explains why clients are blocked: returns the holders and waiters with their ages, the surrounding wait-for graph, and any
-        /// deadlock.
-        ///
-        /// POST /v1/why
-        pub async fn why(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WhyRequest>,
-        ) -> std::result::Result<tonic::Response<super::WhyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Why");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Why"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Releases a lock, a leadership or permits, or removes a waiter, by fencing token. The caller need not be the holder. Takes
-        /// effect immediately, so the next waiter can acquire before the old holder learns of the loss. Idempotent.
-        ///
-        /// POST /v1/release
-        pub async fn release(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReleaseRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Release");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Release"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Asks the holders of a lock, election or semaphore to release it. The request is advisory: each holder receives a
-        /// `release_requested` event and decides what to do. If a member fails during the call, a retry may notify the holders again,
-        /// even with a request ID.
-        ///
-        /// POST /v1/ask-to-release
-        pub async fn ask_to_release(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AskToReleaseRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AskToReleaseResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/AskToRelease",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "AskToRelease"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes the `value` of a holder or waiter, such as the address that an election's leader publishes. The fencing token and the
-        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token.
-        ///
-        /// POST /v1/proclaim
-        pub async fn proclaim(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProclaimRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProclaimResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Proclaim");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Proclaim"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Atomically transfers the leadership of an election to a candidate that has a priority. There is exactly one leader at every
-        /// revision. Fails with `FAILED_PRECONDITION` if the token is not the leader's, if no such candidate exists, or if a candidate
-        /// without a priority is waiting.
-        ///
-        /// POST /v1/hand-over
-        pub async fn hand_over(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HandOverRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HandOverResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/HandOver");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "HandOver"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Checks whether a fencing token belongs to a current holder of a lock, election or semaphore. The hold can end right after the
-        /// check; to fence a write to Baton atomically, use a transaction or a write guard.
-        ///
-        /// POST /v1/fence
-        pub async fn check_fence(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CheckFenceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckFenceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/CheckFence",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "CheckFence"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Sets the total number of permits of a semaphore. Lowering the limit does not revoke permits that are already held.
-        ///
-        /// POST /v1/semaphore/limit
-        pub async fn set_limit(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetLimitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetLimitResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/SetLimit");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SetLimit"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Atomically adds to a counter, or reads it. An addition reserves the range [`before`, `value`). Without a request ID, a retry
-        /// may add twice. Fails with `OUT_OF_RANGE` if the sum overflows an `int64`, and with `FAILED_PRECONDITION` if the counter's key
-        /// holds a non-integer value.
-        ///
-        /// POST /v1/counter
-        pub async fn count(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CountRequest>,
-        ) -> std::result::Result<tonic::Response<super::CountResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Count");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Count"));
-            self.inner.unary(req, path, codec).await
         }
         /// Records a participant's arrival at a countdown latch. Idempotent if `who` is set. Fails with `FAILED_PRECONDITION` if `count`
         /// differs from the latch's count, or if neither is set.
@@ -4602,6 +3979,56 @@ pub mod baton_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ResetLatch"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams all values under a prefix, such as a configuration: immediately, after changes, and every 10 s as a keepalive. Every
+        /// response is a full snapshot at one revision; intermediate states may be skipped. To resume after an error, call again.
+        ///
+        /// Fails with `INVALID_ARGUMENT` as soon as the prefix has more than 1000 keys, or more than 1 MiB of keys and values.
+        ///
+        /// POST /v1/follow
+        pub async fn follow(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FollowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::FollowResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Follow");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Follow"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Atomically adds to a counter, or reads it. An addition reserves the range [`before`, `value`). Without a request ID, a retry
+        /// may add twice. Fails with `OUT_OF_RANGE` if the sum overflows an `int64`, and with `FAILED_PRECONDITION` if the counter's key
+        /// holds a non-integer value.
+        ///
+        /// POST /v1/counter
+        pub async fn count(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CountRequest>,
+        ) -> std::result::Result<tonic::Response<super::CountResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Count");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Count"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the instances of a service, whatever their status. Instances register with `Hold`.
@@ -4766,149 +4193,15 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "WatchGroupChanges"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Enqueues a job. Workers claim jobs with `Hold` or `TakeJobs`, and delivery is at least once. Without a request ID or a `key`,
-        /// a retry may enqueue a duplicate. Fails with `RESOURCE_EXHAUSTED` if the queue would exceed `capacity`.
+        /// Streams the leader of an election: immediately, after changes, and every 10 s as a keepalive. The first response is
+        /// linearizable, and intermediate leaders may be skipped. To resume after an error, call again.
         ///
-        /// POST /v1/queue/push
-        pub async fn push_job(
+        /// POST /v1/election/observe
+        pub async fn observe_election(
             &mut self,
-            request: impl tonic::IntoRequest<super::PushJobRequest>,
+            request: impl tonic::IntoRequest<super::ObserveElectionRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::PushJobResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/PushJob");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PushJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Enqueues several jobs in order. Enqueues none if a job is invalid or the queue would exceed `capacity`
-        /// (`RESOURCE_EXHAUSTED`).
-        ///
-        /// The jobs are committed atomically, unless they are too many or too large for one Raft entry. Such a call is validated as a
-        /// whole and committed in parts. If a later part fails, the error says how many jobs were enqueued, and a retry with the same
-        /// request ID enqueues the rest without duplicates.
-        ///
-        /// POST /v1/queue/push-all
-        pub async fn push_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PushJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PushJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/PushJobs");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PushJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Claims jobs under a visibility timeout (`time_limit_ms`), for workers that poll instead of keeping a stream open. A job that
-        /// is not acknowledged, failed or returned in time is redelivered.
-        ///
-        /// A retry with the same request ID returns the same jobs while they are still claimed. If the original call is still waiting,
-        /// it fails with `ABORTED`.
-        ///
-        /// POST /v1/queue/take
-        pub async fn take_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TakeJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TakeJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/TakeJobs");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "TakeJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Acknowledges finished jobs and claims the next ones in one commit, which is the fastest way to run a worker. Either part may
-        /// be empty. Otherwise behaves like `AcknowledgeJobs` followed by `TakeJobs`. The acknowledgements are committed before the call
-        /// starts to wait. Without a request ID, the retry of a call that failed may list them in `lost`.
-        ///
-        /// POST /v1/queue/next
-        pub async fn next_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::NextJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NextJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/NextJobs");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "NextJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
-        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
-        /// claimed with this fencing token.
-        ///
-        /// POST /v1/queue/extend-job
-        pub async fn extend_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ExtendJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExtendJobResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ExtendJob");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ExtendJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Restarts the visibility timeout of all jobs claimed with a session. Safe to retry without a request ID. Fails with
-        /// `NOT_FOUND` if the session has expired, in which case its claims are lost.
-        ///
-        /// POST /v1/queue/extend
-        pub async fn extend_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ExtendJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExtendJobsResponse>,
+            tonic::Response<tonic::codec::Streaming<super::ObserveElectionResponse>>,
             tonic::Status,
         > {
             self.inner
@@ -4921,762 +4214,22 @@ pub mod baton_client {
                 })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ExtendJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ExtendJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Acknowledges a job: removes it from the queue and writes its `results` in one transaction. A `Hold` stream that holds the job
-        /// ends with `lost`.
-        ///
-        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. Without a request ID, the retry of a
-        /// successful call fails in the same way.
-        ///
-        /// POST /v1/queue/acknowledge
-        pub async fn acknowledge_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AcknowledgeJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcknowledgeJobResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/AcknowledgeJob",
+                "/baton.v1.Baton/ObserveElection",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "AcknowledgeJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Acknowledges several jobs. Jobs that are no longer claimed with their fencing token are skipped and listed in `lost`.
-        ///
-        /// Jobs are committed in batches of at most 60, so a failed call may have acknowledged only some. Without a request ID, a retry
-        /// lists those jobs in `lost`.
-        ///
-        /// POST /v1/queue/acknowledge-all
-        pub async fn acknowledge_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AcknowledgeJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcknowledgeJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/AcknowledgeJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "AcknowledgeJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Reports a failed attempt. The job is retried after a backoff, or moves to the dead-letter queue if it has exhausted its
-        /// `attempts`. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
-        ///
-        /// POST /v1/queue/fail
-        pub async fn fail_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FailJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FailJobResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/FailJob");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "FailJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Releases a claim without counting an attempt. The job is immediately available at its original position. Fails with
-        /// `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
-        ///
-        /// POST /v1/queue/return
-        pub async fn return_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReturnJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReturnJobResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ReturnJob");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ReturnJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists one page of the dead-letter queue, with the reason for each job's last failure.
-        ///
-        /// POST /v1/queue/dead
-        pub async fn dead_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeadJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/DeadJobs");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "DeadJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Requeues dead-lettered jobs with their attempt count reset, behind the other jobs of their priority or group. Skips a job
-        /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
-        ///
-        /// POST /v1/queue/revive
-        pub async fn revive_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReviveJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReviveJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ReviveJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ReviveJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Permanently deletes dead-lettered jobs. Skips a job that is not dead-lettered. Each job is a separate transaction.
-        ///
-        /// POST /v1/queue/discard
-        pub async fn discard_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DiscardJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DiscardJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/DiscardJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "DiscardJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Counts a queue's jobs by state, and its idle workers, at one revision.
-        ///
-        /// POST /v1/queue/stats
-        pub async fn queue_stats(
-            &mut self,
-            request: impl tonic::IntoRequest<super::QueueStatsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueStatsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/QueueStats",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "QueueStats"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists one page of the queues that have jobs, idle workers, settings or schedules. Omits queues that the caller may not read.
-        ///
-        /// POST /v1/queue/list
-        pub async fn list_queues(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ListQueues",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListQueues"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns a queue's policy and job counts. A queue that was never used is empty and has no policy.
-        ///
-        /// POST /v1/queue/get
-        pub async fn get_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::QueueInfo>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetQueue");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes the policy that is stored with a queue. The policy applies to jobs that are already queued.
-        ///
-        /// POST /v1/queue/policy
-        pub async fn set_queue_policy(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetQueuePolicyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetQueuePolicyResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/SetQueuePolicy",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "SetQueuePolicy"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Stops the delivery of a queue's jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed.
-        /// Idempotent.
-        ///
-        /// POST /v1/queue/pause
-        pub async fn pause_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PauseQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PauseQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/PauseQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PauseQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Resumes the delivery of a paused queue's jobs. Idempotent.
-        ///
-        /// POST /v1/queue/resume
-        pub async fn resume_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ResumeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResumeQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ResumeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "ResumeQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a queue's jobs, and keeps its policy and schedules. Jobs are deleted in batches, so a failed call may have deleted
-        /// only some; call again to delete the rest.
-        ///
-        /// POST /v1/queue/purge
-        pub async fn purge_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PurgeQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/PurgeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PurgeQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists one page of a queue's jobs in one state, without claiming them.
-        ///
-        /// POST /v1/queue/jobs
-        pub async fn list_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ListJobs");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
-        /// pushed.
-        ///
-        /// POST /v1/queue/job
-        pub async fn get_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetJobRequest>,
-        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetJob");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
-        /// Each job is cancelled atomically, and the response reports the outcome of each.
-        ///
-        /// POST /v1/queue/cancel
-        pub async fn cancel_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CancelJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/CancelJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "CancelJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Makes jobs that are delayed or in retry backoff available immediately. The response reports the outcome of each.
-        ///
-        /// POST /v1/queue/run-now
-        pub async fn run_jobs_now(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RunJobsNowRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunJobsNowResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/RunJobsNow",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "RunJobsNow"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Creates or replaces a schedule, which pushes a job at each tick of a cron expression. Each tick pushes at most one job, even
-        /// across leader changes. Setting an unchanged schedule has no effect, so every instance of a service may set it at startup.
-        ///
-        /// POST /v1/schedule/set
-        pub async fn set_schedule(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetScheduleRequest>,
-        ) -> std::result::Result<tonic::Response<super::ScheduleInfo>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/SetSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "SetSchedule"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a schedule, and keeps the jobs that it has pushed. Idempotent.
-        ///
-        /// POST /v1/schedule/delete
-        pub async fn delete_schedule(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteScheduleResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/DeleteSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "DeleteSchedule"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists one page of schedules with their next run and last result, including the cron jobs that clients run themselves, such as
-        /// those of `batonctl run`. Omits schedules that the caller may not read.
-        ///
-        /// POST /v1/schedule/list
-        pub async fn list_schedules(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListSchedulesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSchedulesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ListSchedules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "ListSchedules"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Acquires permits from a cluster-wide rate limiter, and responds when they are valid. If they cannot become valid within
-        /// `wait_ms`, responds immediately and consumes none. A call that is cancelled while it waits consumes none either.
-        ///
-        /// POST /v1/rate/acquire
-        pub async fn acquire_rate(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AcquireRateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcquireRateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/AcquireRate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "AcquireRate"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
-        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token does not belong to the current holder.
-        ///
-        /// POST /v1/once/complete
-        pub async fn complete_once(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CompleteOnceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CompleteOnceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/CompleteOnce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "CompleteOnce"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the result of a run-once task, if it has completed.
-        ///
-        /// POST /v1/once/get
-        pub async fn get_once(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetOnceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetOnceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetOnce");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetOnce"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes the result of a run-once task, so that the task can run again. Idempotent.
-        ///
-        /// POST /v1/once/forget
-        pub async fn forget_once(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ForgetOnceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ForgetOnceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ForgetOnce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ForgetOnce"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Closes a barrier, so that `WaitAtBarrier` blocks until it is opened. Succeeds if the barrier is already closed.
-        ///
-        /// POST /v1/barrier/close
-        pub async fn close_barrier(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CloseBarrierResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/CloseBarrier",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "CloseBarrier"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Opens a barrier and unblocks all of its waiters. Succeeds if the barrier is already open.
-        ///
-        /// POST /v1/barrier/open
-        pub async fn open_barrier(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::OpenBarrierResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/OpenBarrier",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "OpenBarrier"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Waits until a barrier is open. While it is closed, sends `open: false` immediately and every 10 s as a keepalive. The stream
-        /// ends after `open: true`.
-        ///
-        /// POST /v1/barrier/wait
-        pub async fn wait_at_barrier(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WaitAtBarrierResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/WaitAtBarrier",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "WaitAtBarrier"));
+                .insert(GrpcMethod::new("baton.v1.Baton", "ObserveElection"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Adds a write guard: from now on, a write under the prefix must prove that its client holds the lock or leads the election.
-        /// The client either sends its fencing token in the `baton-fencing-token` metadata, or compares the create revision of its key
-        /// in the transaction that writes. Other writes fail with `FAILED_PRECONDITION`.
+        /// Changes the `value` of a holder or waiter, such as the address that an election's leader publishes. The fencing token and the
+        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token.
         ///
-        /// Replaces any guard on the same prefix. Fails with `FAILED_PRECONDITION` if the guard would make its own lock impossible to
-        /// acquire. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/guard/add
-        pub async fn add_guard(
+        /// POST /v1/proclaim
+        pub async fn proclaim(
             &mut self,
-            request: impl tonic::IntoRequest<super::AddGuardRequest>,
+            request: impl tonic::IntoRequest<super::ProclaimRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::AddGuardResponse>,
+            tonic::Response<super::ProclaimResponse>,
             tonic::Status,
         > {
             self.inner
@@ -5688,20 +4241,21 @@ pub mod baton_client {
                     )
                 })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/AddGuard");
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Proclaim");
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "AddGuard"));
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Proclaim"));
             self.inner.unary(req, path, codec).await
         }
-        /// Removes a write guard. Fails with `NOT_FOUND` if no guard has exactly this prefix. Requires the `root` role if authentication
-        /// is enabled.
+        /// Atomically transfers the leadership of an election to a candidate that has a priority. There is exactly one leader at every
+        /// revision. Fails with `FAILED_PRECONDITION` if the token is not the leader's, if no such candidate exists, or if a candidate
+        /// without a priority is waiting.
         ///
-        /// POST /v1/guard/remove
-        pub async fn remove_guard(
+        /// POST /v1/hand-over
+        pub async fn hand_over(
             &mut self,
-            request: impl tonic::IntoRequest<super::RemoveGuardRequest>,
+            request: impl tonic::IntoRequest<super::HandOverRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::RemoveGuardResponse>,
+            tonic::Response<super::HandOverResponse>,
             tonic::Status,
         > {
             self.inner
@@ -5713,199 +4267,9 @@ pub mod baton_client {
                     )
                 })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/RemoveGuard",
-            );
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/HandOver");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "RemoveGuard"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists all write guards.
-        ///
-        /// POST /v1/guard/list
-        pub async fn list_guards(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListGuardsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGuardsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ListGuards",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListGuards"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Creates a quota, or replaces all its limits. A quota limits the live keys under a prefix, the jobs of a queue, or a user's
-        /// request rate. A request that exceeds a quota has no effect and fails with `RESOURCE_EXHAUSTED`. Writes that do not increase
-        /// the usage always succeed, and renewals and releases are never rate limited.
-        ///
-        /// A cluster has at most 1000 quotas. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/quota/set
-        pub async fn set_quota(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetQuotaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetQuotaResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/SetQuota");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SetQuota"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Removes a quota. Fails with `NOT_FOUND` if it does not exist. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/quota/remove
-        pub async fn remove_quota(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RemoveQuotaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveQuotaResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/RemoveQuota",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "RemoveQuota"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists quotas with their usage. A user without the `root` role gets its own rate limit and the quotas on keys that it may read.
-        ///
-        /// POST /v1/quota/list
-        pub async fn list_quotas(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListQuotasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQuotasResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/ListQuotas",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListQuotas"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streams all values under a prefix, such as a configuration: immediately, after changes, and every 10 s as a keepalive. Every
-        /// response is a full snapshot at one revision; intermediate states may be skipped. To resume after an error, call again.
-        ///
-        /// Fails with `INVALID_ARGUMENT` as soon as the prefix has more than 1000 keys, or more than 1 MiB of keys and values.
-        ///
-        /// POST /v1/follow
-        pub async fn follow(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FollowRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::FollowResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Follow");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Follow"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Enables, resizes or disables the hold history, a cluster-wide audit log of exclusive locks and leaderships. Semaphores and
-        /// shared holds are not recorded. Compaction does not affect the history. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/history/keep
-        pub async fn keep_history(
-            &mut self,
-            request: impl tonic::IntoRequest<super::KeepHistoryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::KeepHistoryResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/baton.v1.Baton/KeepHistory",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("baton.v1.Baton", "KeepHistory"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns one page of the hold history: who held a lock or led an election, and when. Requires read permission on the lock's
-        /// keys, or on all keys if `lock` is empty.
-        ///
-        /// POST /v1/history
-        pub async fn history(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HistoryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HistoryResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/History");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "History"));
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "HandOver"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the cluster's members and its problems, most severe first. Omits what the caller may not read. Without a quorum, it
@@ -6274,6 +4638,1646 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "GetDiagnostics"));
             self.inner.unary(req, path, codec).await
         }
+        /// Enqueues a job. Workers claim jobs with `NextJobs` or `Hold`, and delivery is at least once. Without a request ID or a `key`,
+        /// a retry may enqueue a duplicate. Fails with `RESOURCE_EXHAUSTED` if the queue would exceed `capacity`.
+        ///
+        /// POST /v1/queue/push
+        pub async fn push_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PushJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PushJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/PushJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PushJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Enqueues several jobs in order. Enqueues none if a job is invalid or the queue would exceed `capacity`
+        /// (`RESOURCE_EXHAUSTED`).
+        ///
+        /// The jobs are committed atomically, unless they are too many or too large for one Raft entry. Such a call is validated as a
+        /// whole and committed in parts. If a later part fails, the error says how many jobs were enqueued, and a retry with the same
+        /// request ID enqueues the rest without duplicates.
+        ///
+        /// POST /v1/queue/push-all
+        pub async fn push_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PushJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PushJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/PushJobs");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PushJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges finished jobs and claims the next ones in one commit, which is the fastest way to run a worker. Either part may
+        /// be empty. Jobs are claimed under a visibility timeout (`time_limit_ms`): a job that is not acknowledged, failed or returned in
+        /// time is redelivered.
+        ///
+        /// The acknowledgements behave like `AcknowledgeJobs`, and are committed before the call starts to wait. Without a request ID,
+        /// the retry of a call that failed may list them in `lost`. A retry with the same request ID returns the same jobs while they are
+        /// still claimed. If the original call is still waiting, it fails with `ABORTED`.
+        ///
+        /// POST /v1/queue/next
+        pub async fn next_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::NextJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::NextJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/NextJobs");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "NextJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Superseded by `NextJobs`, which also acknowledges jobs. Claims jobs like a `NextJobs` call without `acknowledge`.
+        ///
+        /// POST /v1/queue/take
+        pub async fn take_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TakeJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TakeJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/TakeJobs");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "TakeJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
+        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
+        /// claimed with this fencing token. To keep all of a session's claims, use `ExtendJobs`.
+        ///
+        /// POST /v1/queue/extend-job
+        pub async fn extend_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ExtendJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ExtendJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Restarts the visibility timeout of all jobs claimed with a session. Safe to retry without a request ID. Fails with
+        /// `NOT_FOUND` if the session has expired, in which case its claims are lost.
+        ///
+        /// This is not the batch form of `ExtendJob`: it renews a session, and cannot select jobs or change their timeout.
+        ///
+        /// POST /v1/queue/extend
+        pub async fn extend_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ExtendJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ExtendJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges a job: removes it from the queue and writes its `results` in one transaction. A `Hold` stream that holds the job
+        /// ends with `lost`.
+        ///
+        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. Without a request ID, the retry of a
+        /// successful call fails in the same way.
+        ///
+        /// POST /v1/queue/acknowledge
+        pub async fn acknowledge_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcknowledgeJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/AcknowledgeJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "AcknowledgeJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges several jobs. Jobs that are no longer claimed with their fencing token are skipped and listed in `lost`.
+        ///
+        /// Jobs are committed in batches of at most 60, so a failed call may have acknowledged only some. Without a request ID, a retry
+        /// lists those jobs in `lost`.
+        ///
+        /// POST /v1/queue/acknowledge-all
+        pub async fn acknowledge_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcknowledgeJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/AcknowledgeJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "AcknowledgeJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reports a failed attempt. The job is retried after a backoff, or moves to the dead-letter queue if it has exhausted its
+        /// `attempts`. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/fail
+        pub async fn fail_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FailJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FailJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/FailJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "FailJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Releases a claim without counting an attempt. The job is immediately available at its original position. Fails with
+        /// `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/return
+        pub async fn return_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReturnJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReturnJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ReturnJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ReturnJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Superseded by `ListJobs` with the state `DEAD`.
+        /// Lists one page of the dead-letter queue, with the reason for each job's last failure.
+        ///
+        /// POST /v1/queue/dead
+        pub async fn dead_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeadJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/DeadJobs");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "DeadJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Requeues dead-lettered jobs with their attempt count reset, behind the other jobs of their priority or group. Skips a job
+        /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
+        ///
+        /// POST /v1/queue/revive
+        pub async fn revive_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReviveJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReviveJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ReviveJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ReviveJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Permanently deletes dead-lettered jobs. Skips a job that is not dead-lettered. Each job is a separate transaction.
+        ///
+        /// POST /v1/queue/discard
+        pub async fn discard_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DiscardJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiscardJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DiscardJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DiscardJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Superseded by `GetQueue`, which returns the same counts in `stats`.
+        /// Counts a queue's jobs by state, and its idle workers, at one revision.
+        ///
+        /// POST /v1/queue/stats
+        pub async fn queue_stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueStatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueStatsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/QueueStats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "QueueStats"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of the queues that have jobs, idle workers, settings or schedules. Omits queues that the caller may not read.
+        ///
+        /// POST /v1/queue/list
+        pub async fn list_queues(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListQueues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListQueues"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a queue's policy and job counts. A queue that was never used is empty and has no policy.
+        ///
+        /// POST /v1/queue/get
+        pub async fn get_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetQueue");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the policy that is stored with a queue. The policy applies to jobs that are already queued.
+        ///
+        /// POST /v1/queue/policy
+        pub async fn set_queue_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQueuePolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQueuePolicyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SetQueuePolicy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "SetQueuePolicy"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops the delivery of a queue's jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed.
+        /// Idempotent.
+        ///
+        /// POST /v1/queue/pause
+        pub async fn pause_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/PauseQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PauseQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Resumes the delivery of a paused queue's jobs. Idempotent.
+        ///
+        /// POST /v1/queue/resume
+        pub async fn resume_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ResumeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ResumeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue's jobs, and keeps its policy and schedules. Jobs are deleted in batches, so a failed call may have deleted
+        /// only some; call again to delete the rest.
+        ///
+        /// POST /v1/queue/purge
+        pub async fn purge_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/PurgeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "PurgeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of a queue's jobs in one state, without claiming them.
+        ///
+        /// POST /v1/queue/jobs
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/ListJobs");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
+        /// pushed.
+        ///
+        /// POST /v1/queue/job
+        pub async fn get_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
+        /// Each job is cancelled atomically, and the response reports the outcome of each.
+        ///
+        /// POST /v1/queue/cancel
+        pub async fn cancel_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/CancelJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "CancelJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes jobs that are delayed or in retry backoff available immediately. The response reports the outcome of each.
+        ///
+        /// POST /v1/queue/run-now
+        pub async fn run_jobs_now(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunJobsNowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunJobsNowResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/RunJobsNow",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "RunJobsNow"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the holders and waiters of a lock, election or semaphore in FIFO order.
+        ///
+        /// POST /v1/line
+        pub async fn line(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LineRequest>,
+        ) -> std::result::Result<tonic::Response<super::LineResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Line");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Line"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Explains why clients are blocked: returns the holders and waiters with their ages, the surrounding wait-for graph, and any
+        /// deadlock.
+        ///
+        /// POST /v1/why
+        pub async fn why(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WhyRequest>,
+        ) -> std::result::Result<tonic::Response<super::WhyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Why");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Why"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Releases a lock, a leadership or permits, or removes a waiter, by fencing token. The caller need not be the holder. Takes
+        /// effect immediately, so the next waiter can acquire before the old holder learns of the loss. Idempotent.
+        ///
+        /// POST /v1/release
+        pub async fn release(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Release");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Release"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Asks the holders of a lock, election or semaphore to release it. The request is advisory: each holder receives a
+        /// `release_requested` event and decides what to do. If a member fails during the call, a retry may notify the holders again,
+        /// even with a request ID.
+        ///
+        /// POST /v1/ask-to-release
+        pub async fn ask_to_release(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AskToReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AskToReleaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/AskToRelease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "AskToRelease"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks whether a fencing token belongs to a current holder of a lock, election or semaphore. The hold can end right after the
+        /// check; to fence a write to Baton atomically, use a transaction or a write guard.
+        ///
+        /// POST /v1/fence
+        pub async fn check_fence(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckFenceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckFenceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/CheckFence",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "CheckFence"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets the total number of permits of a semaphore. Lowering the limit does not revoke permits that are already held.
+        ///
+        /// POST /v1/semaphore/limit
+        pub async fn set_limit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetLimitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetLimitResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/SetLimit");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SetLimit"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds a write guard: from now on, a write under the prefix must prove that its client holds the lock or leads the election.
+        /// The client either sends its fencing token in the `baton-fencing-token` metadata, or compares the create revision of its key
+        /// in the transaction that writes. Other writes fail with `FAILED_PRECONDITION`.
+        ///
+        /// Replaces any guard on the same prefix. Fails with `FAILED_PRECONDITION` if the guard would make its own lock impossible to
+        /// acquire. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/guard/add
+        pub async fn add_guard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddGuardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddGuardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/AddGuard");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "AddGuard"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a write guard. Fails with `NOT_FOUND` if no guard has exactly this prefix. Requires the `root` role if authentication
+        /// is enabled.
+        ///
+        /// POST /v1/guard/remove
+        pub async fn remove_guard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveGuardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveGuardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/RemoveGuard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "RemoveGuard"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists all write guards.
+        ///
+        /// POST /v1/guard/list
+        pub async fn list_guards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListGuardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGuardsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListGuards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListGuards"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Enables, resizes or disables the hold history, a cluster-wide audit log of exclusive locks and leaderships. Semaphores and
+        /// shared holds are not recorded. Compaction does not affect the history. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/history/keep
+        pub async fn keep_history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeepHistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeepHistoryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/KeepHistory",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "KeepHistory"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one page of the hold history: who held a lock or led an election, and when. Requires read permission on the lock's
+        /// keys, or on all keys if `lock` is empty.
+        ///
+        /// POST /v1/history
+        pub async fn history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HistoryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/History");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "History"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a quota, or replaces all its limits. A quota limits the live keys under a prefix, the jobs of a queue, or a user's
+        /// request rate. A request that exceeds a quota has no effect and fails with `RESOURCE_EXHAUSTED`. Writes that do not increase
+        /// the usage always succeed, and renewals and releases are never rate limited.
+        ///
+        /// A cluster has at most 1000 quotas. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/set
+        pub async fn set_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/SetQuota");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SetQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a quota. Fails with `NOT_FOUND` if it does not exist. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/remove
+        pub async fn remove_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQuotaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/RemoveQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "RemoveQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists quotas with their usage. A user without the `root` role gets its own rate limit and the quotas on keys that it may read.
+        ///
+        /// POST /v1/quota/list
+        pub async fn list_quotas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListQuotas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListQuotas"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acquires permits from a cluster-wide rate limiter, and responds when they are valid. If they cannot become valid within
+        /// `wait_ms`, responds immediately and consumes none. A call that is cancelled while it waits consumes none either.
+        ///
+        /// POST /v1/rate/acquire
+        pub async fn acquire_rate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcquireRateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcquireRateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/AcquireRate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "AcquireRate"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
+        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token does not belong to the current holder.
+        ///
+        /// POST /v1/once/complete
+        pub async fn complete_once(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompleteOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteOnceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/CompleteOnce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "CompleteOnce"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the result of a run-once task, if it has completed.
+        ///
+        /// POST /v1/once/get
+        pub async fn get_once(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetOnceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetOnce");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetOnce"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes the result of a run-once task, so that the task can run again. Idempotent.
+        ///
+        /// POST /v1/once/forget
+        pub async fn forget_once(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForgetOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetOnceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ForgetOnce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ForgetOnce"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates or replaces a schedule, which pushes a job at each tick of a cron expression. Each tick pushes at most one job, even
+        /// across leader changes. Setting an unchanged schedule has no effect, so every instance of a service may set it at startup.
+        ///
+        /// POST /v1/schedule/set
+        pub async fn set_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScheduleInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SetSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "SetSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a schedule, and keeps the jobs that it has pushed. Idempotent.
+        ///
+        /// POST /v1/schedule/delete
+        pub async fn delete_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DeleteSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DeleteSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of schedules with their next run and last result, including the cron jobs that clients run themselves, such as
+        /// those of `batonctl run`. Omits schedules that the caller may not read.
+        ///
+        /// POST /v1/schedule/list
+        pub async fn list_schedules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListSchedules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ListSchedules"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Opens a session: a lease that the client renews, and that owns the client's holds. A hold ends only when it is released or
+        /// the session expires, never because a connection closes. A process needs one session for all of its threads. To claim jobs
+        /// with a session, use `NextJobs` with `client_renews`.
+        ///
+        /// Safe to retry without a request ID, because an unused session expires. Fails with `UNIMPLEMENTED` until all members support
+        /// sessions.
+        ///
+        /// POST /v1/session/open
+        pub async fn open_session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenSessionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/OpenSession",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "OpenSession"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never shed or rate limited. Fails with
+        /// `NOT_FOUND` if the session has expired, in which case its holds are lost.
+        ///
+        /// POST /v1/session/renew
+        pub async fn renew_session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewSessionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/RenewSession",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "RenewSession"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Closes a session and releases all of its holds. Idempotent.
+        ///
+        /// POST /v1/session/close
+        pub async fn close_session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CloseSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseSessionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/CloseSession",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "CloseSession"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams the status of a session's holds: a snapshot of all holds, then each change, and a keepalive every third of the TTL,
+        /// at most 10 s apart. The stream does not renew the session, and closing it releases nothing. To resume after an error, call
+        /// again on any member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
+        ///
+        /// POST /v1/session/watch
+        pub async fn watch_session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchSessionResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/WatchSession",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "WatchSession"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Acquires a lock, permits, a leadership or a registration for a session, or joins its wait queue. The call does not wait:
+        /// `WatchSession` reports when a waiting hold is granted. Holds of one session exclude each other like those of two sessions.
+        ///
+        /// Idempotent by `id`. A retry on any member returns the hold's current status, so a lost hold is never granted again. End every
+        /// hold with `ReleaseHold`, even if it was lost or this call failed, unless the reason was `BUSY` or `STALE_HOLD_ID`.
+        ///
+        /// Fails with `ABORTED` if `no_wait` finds the resource busy, if waiting would deadlock, or if `id` is stale; with `NOT_FOUND` if
+        /// the session has expired; and with `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
+        ///
+        /// POST /v1/session/acquire
+        pub async fn acquire(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcquireRequest>,
+        ) -> std::result::Result<tonic::Response<super::HoldStatus>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Acquire");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Acquire"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends a hold of a session, whether it is waiting, held or lost. Afterwards, an `Acquire` with its ID has no effect, even if it
+        /// was sent earlier and arrives late. Idempotent.
+        ///
+        /// POST /v1/session/release
+        pub async fn release_hold(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseHoldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseHoldResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ReleaseHold",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ReleaseHold"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acquires a lock, permits, a leadership, a job or a registration, and holds it while the stream is open. The server grants and
+        /// renews the lease. By default, the hold is released as soon as the call is cancelled or the connection closes; see
+        /// `keep_on_disconnect`. This suits `curl` and short scripts. Behind a proxy, which can close the connection of a live client or
+        /// keep that of a dead one open, use `OpenSession` and `Acquire`.
+        ///
+        /// The server sends a response for each event, and a keepalive after each lease renewal, every third of `ttl_ms`. If the last
+        /// `safe_until_ms` passes without another response, the client must assume that it has lost the hold.
+        ///
+        /// If the member fails, resume on another member before the lease expires: repeat the request with the `session` and
+        /// `fencing_token` of the last response. The client keeps its hold or its position in the wait queue. If that has ended in the
+        /// meantime, the response is `lost`: resuming never grants a new token or another job.
+        ///
+        /// Fails with `ABORTED` if `wait_ms` elapses or if waiting would deadlock, `NOT_FOUND` if `session` has expired, and
+        /// `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
+        ///
+        /// POST /v1/hold
+        pub async fn hold(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HoldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::HoldResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/Hold");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Hold"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
+        /// with `Acquire`. The owner of a removed shard is asked to release it, as in a rebalance. Fails with `NOT_FOUND` if the group
+        /// does not exist and the request has no shards.
+        ///
+        /// POST /v1/shards/set
+        pub async fn set_shard_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetShardGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SetShardGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "SetShardGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a shard group's configuration and workers at one revision. Fails with `NOT_FOUND` if the group does not exist.
+        ///
+        /// POST /v1/shards/get
+        pub async fn get_shard_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetShardGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::ShardGroupInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/GetShardGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "GetShardGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists one page of the names of shard groups. Omits groups that the caller may not read.
+        ///
+        /// POST /v1/shards/list
+        pub async fn list_shard_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListShardGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShardGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ListShardGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ListShardGroups"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a shard group. Idempotent. Fails with `FAILED_PRECONDITION` while the group has a worker or an owner.
+        ///
+        /// POST /v1/shards/delete
+        pub async fn delete_shard_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShardGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DeleteShardGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DeleteShardGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Drains a worker: moves its shards to other workers and assigns it no new ones. `undo` ends the drain. The drain persists across
+        /// restarts of the worker.
+        ///
+        /// POST /v1/shards/drain
+        pub async fn drain_shard_worker(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DrainShardWorkerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DrainShardWorkerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DrainShardWorker",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DrainShardWorker"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the shards that a worker owns, and extends their deadline. A worker calls this in a loop, one call at a time, for as
+        /// long as it is a member or owns a shard. The call is a linearizable read that writes nothing and does not renew the session.
+        /// Fails with `NOT_FOUND` if the session has expired.
+        ///
+        /// POST /v1/shards/sync
+        pub async fn sync_shards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SyncShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SyncShardsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SyncShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SyncShards"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, even if the ownership
+        /// was lost. Idempotent.
+        ///
+        /// POST /v1/shards/release
+        pub async fn release_shards(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseShardsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ReleaseShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ReleaseShards"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the owner of one shard. Fails with `NOT_FOUND` if the group or the shard does not exist.
+        ///
+        /// POST /v1/shards/owner
+        pub async fn find_shard_owner(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindShardOwnerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindShardOwnerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/FindShardOwner",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "FindShardOwner"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams a snapshot of a group's configuration and owners, then the changes, and about every 10 s a keepalive. Changes are
+        /// coalesced into at most one response per 100 ms. To resume after an error, call again.
+        ///
+        /// POST /v1/shards/watch
+        pub async fn watch_shard_owners(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchShardOwnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ShardOwnerChanges>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/WatchShardOwners",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "WatchShardOwners"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6296,316 +6300,43 @@ pub mod baton_server {
             &self,
             request: tonic::Request<super::GetCapabilitiesRequest>,
         ) -> std::result::Result<tonic::Response<super::Capabilities>, tonic::Status>;
-        /// Opens a session: a lease that the client renews, and that owns the client's holds. A hold ends only when it is released or
-        /// the session expires, never because a connection closes. A process needs one session for all of its threads. To claim jobs
-        /// with a session, use `NextJobs` with `client_renews`.
+        /// Closes a barrier, so that `WaitAtBarrier` blocks until it is opened. Succeeds if the barrier is already closed.
         ///
-        /// Safe to retry without a request ID, because an unused session expires. Fails with `UNIMPLEMENTED` until all members support
-        /// sessions.
-        ///
-        /// POST /v1/session/open
-        async fn open_session(
+        /// POST /v1/barrier/close
+        async fn close_barrier(
             &self,
-            request: tonic::Request<super::OpenSessionRequest>,
+            request: tonic::Request<super::BarrierRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::OpenSessionResponse>,
+            tonic::Response<super::CloseBarrierResponse>,
             tonic::Status,
         >;
-        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never shed or rate limited. Fails with
-        /// `NOT_FOUND` if the session has expired, in which case its holds are lost.
+        /// Opens a barrier and unblocks all of its waiters. Succeeds if the barrier is already open.
         ///
-        /// POST /v1/session/renew
-        async fn renew_session(
+        /// POST /v1/barrier/open
+        async fn open_barrier(
             &self,
-            request: tonic::Request<super::RenewSessionRequest>,
+            request: tonic::Request<super::BarrierRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::RenewSessionResponse>,
+            tonic::Response<super::OpenBarrierResponse>,
             tonic::Status,
         >;
-        /// Closes a session and releases all of its holds. Idempotent.
-        ///
-        /// POST /v1/session/close
-        async fn close_session(
-            &self,
-            request: tonic::Request<super::CloseSessionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CloseSessionResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the WatchSession method.
-        type WatchSessionStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WatchSessionResponse, tonic::Status>,
+        /// Server streaming response type for the WaitAtBarrier method.
+        type WaitAtBarrierStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WaitAtBarrierResponse, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        /// Streams the status of a session's holds: a snapshot of all holds, then each change, and a keepalive every third of the TTL,
-        /// at most 10 s apart. The stream does not renew the session, and closing it releases nothing. To resume after an error, call
-        /// again on any member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
+        /// Waits until a barrier is open. While it is closed, sends `open: false` immediately and every 10 s as a keepalive. The stream
+        /// ends after `open: true`.
         ///
-        /// POST /v1/session/watch
-        async fn watch_session(
+        /// POST /v1/barrier/wait
+        async fn wait_at_barrier(
             &self,
-            request: tonic::Request<super::WatchSessionRequest>,
+            request: tonic::Request<super::BarrierRequest>,
         ) -> std::result::Result<
-            tonic::Response<Self::WatchSessionStream>,
+            tonic::Response<Self::WaitAtBarrierStream>,
             tonic::Status,
         >;
-        /// Acquires a lock, permits, a leadership or a registration for a session, or joins its wait queue. The call does not wait:
-        /// `WatchSession` reports when a waiting hold is granted. Holds of one session exclude each other like those of two sessions.
-        ///
-        /// Idempotent by `id`. A retry on any member returns the hold's current status, so a lost hold is never granted again. End every
-        /// hold with `ReleaseHold`, even if it was lost or this call failed, unless the reason was `BUSY` or `STALE_HOLD_ID`.
-        ///
-        /// Fails with `ABORTED` if `no_wait` finds the resource busy, if waiting would deadlock, or if `id` is stale; with `NOT_FOUND` if
-        /// the session has expired; and with `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
-        ///
-        /// POST /v1/session/acquire
-        async fn acquire(
-            &self,
-            request: tonic::Request<super::AcquireRequest>,
-        ) -> std::result::Result<tonic::Response<super::HoldStatus>, tonic::Status>;
-        /// Ends a hold of a session, whether it is waiting, held or lost. Afterwards, an `Acquire` with its ID has no effect, even if it
-        /// was sent earlier and arrives late. Idempotent.
-        ///
-        /// POST /v1/session/release
-        async fn release_hold(
-            &self,
-            request: tonic::Request<super::ReleaseHoldRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseHoldResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the ObserveElection method.
-        type ObserveElectionStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ObserveElectionResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams the leader of an election: immediately, after changes, and every 10 s as a keepalive. The first response is
-        /// linearizable, and intermediate leaders may be skipped. To resume after an error, call again.
-        ///
-        /// POST /v1/election/observe
-        async fn observe_election(
-            &self,
-            request: tonic::Request<super::ObserveElectionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ObserveElectionStream>,
-            tonic::Status,
-        >;
-        /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
-        /// with `Acquire`. The owner of a removed shard is asked to release it, as in a rebalance. Fails with `NOT_FOUND` if the group
-        /// does not exist and the request has no shards.
-        ///
-        /// POST /v1/shards/set
-        async fn set_shard_group(
-            &self,
-            request: tonic::Request<super::SetShardGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetShardGroupResponse>,
-            tonic::Status,
-        >;
-        /// Returns a shard group's configuration and workers at one revision. Fails with `NOT_FOUND` if the group does not exist.
-        ///
-        /// POST /v1/shards/get
-        async fn get_shard_group(
-            &self,
-            request: tonic::Request<super::GetShardGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::ShardGroupInfo>, tonic::Status>;
-        /// Lists one page of the names of shard groups. Omits groups that the caller may not read.
-        ///
-        /// POST /v1/shards/list
-        async fn list_shard_groups(
-            &self,
-            request: tonic::Request<super::ListShardGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListShardGroupsResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a shard group. Idempotent. Fails with `FAILED_PRECONDITION` while the group has a worker or an owner.
-        ///
-        /// POST /v1/shards/delete
-        async fn delete_shard_group(
-            &self,
-            request: tonic::Request<super::DeleteShardGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteShardGroupResponse>,
-            tonic::Status,
-        >;
-        /// Drains a worker: moves its shards to other workers and assigns it no new ones. `undo` ends the drain. The drain persists across
-        /// restarts of the worker.
-        ///
-        /// POST /v1/shards/drain
-        async fn drain_shard_worker(
-            &self,
-            request: tonic::Request<super::DrainShardWorkerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DrainShardWorkerResponse>,
-            tonic::Status,
-        >;
-        /// Returns the shards that a worker owns, and extends their deadline. A worker calls this in a loop, one call at a time, for as
-        /// long as it is a member or owns a shard. The call is a linearizable read that writes nothing and does not renew the session.
-        /// Fails with `NOT_FOUND` if the session has expired.
-        ///
-        /// POST /v1/shards/sync
-        async fn sync_shards(
-            &self,
-            request: tonic::Request<super::SyncShardsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SyncShardsResponse>,
-            tonic::Status,
-        >;
-        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, even if the ownership
-        /// was lost. Idempotent.
-        ///
-        /// POST /v1/shards/release
-        async fn release_shards(
-            &self,
-            request: tonic::Request<super::ReleaseShardsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseShardsResponse>,
-            tonic::Status,
-        >;
-        /// Returns the owner of one shard. Fails with `NOT_FOUND` if the group or the shard does not exist.
-        ///
-        /// POST /v1/shards/owner
-        async fn find_shard_owner(
-            &self,
-            request: tonic::Request<super::FindShardOwnerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindShardOwnerResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the WatchShardOwners method.
-        type WatchShardOwnersStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ShardOwnerChanges, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams a snapshot of a group's configuration and owners, then the changes, and about every 10 s a keepalive. Changes are
-        /// coalesced into at most one response per 100 ms. To resume after an error, call again.
-        ///
-        /// POST /v1/shards/watch
-        async fn watch_shard_owners(
-            &self,
-            request: tonic::Request<super::WatchShardOwnersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::WatchShardOwnersStream>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the Hold method.
-        type HoldStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::HoldResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Acquires a lock, permits, a leadership, a job or a registration, and holds it while the stream is open. The server grants and
-        /// renews the lease. By default, the hold is released as soon as the call is cancelled or the connection closes; see
-        /// `keep_on_disconnect`. This suits `curl` and short scripts. Behind a proxy, which can close the connection of a live client or
-        /// keep that of a dead one open, use `OpenSession` and `Acquire`.
-        ///
-        /// The server sends a response for each event, and a keepalive after each lease renewal, every third of `ttl_ms`. If the last
-        /// `safe_until_ms` passes without another response, the client must assume that it has lost the hold.
-        ///
-        /// If the member fails, resume on another member before the lease expires: repeat the request with the `session` and
-        /// `fencing_token` of the last response. The client keeps its hold or its position in the wait queue. If that has ended in the
-        /// meantime, the response is `lost`: resuming never grants a new token or another job.
-        ///
-        /// Fails with `ABORTED` if `wait_ms` elapses or if waiting would deadlock, `NOT_FOUND` if `session` has expired, and
-        /// `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
-        ///
-        /// POST /v1/hold
-        async fn hold(
-            &self,
-            request: tonic::Request<super::HoldRequest>,
-        ) -> std::result::Result<tonic::Response<Self::HoldStream>, tonic::Status>;
-        /// Lists the holders and waiters of a lock, election or semaphore in FIFO order.
-        ///
-        /// POST /v1/line
-        async fn line(
-            &self,
-            request: tonic::Request<super::LineRequest>,
-        ) -> std::result::Result<tonic::Response<super::LineResponse>, tonic::Status>;
-        /// Explains why clients are blocked: returns the holders and waiters with their ages, the surrounding wait-for graph, and any
-        /// deadlock.
-        ///
-        /// POST /v1/why
-        async fn why(
-            &self,
-            request: tonic::Request<super::WhyRequest>,
-        ) -> std::result::Result<tonic::Response<super::WhyResponse>, tonic::Status>;
-        /// Releases a lock, a leadership or permits, or removes a waiter, by fencing token. The caller need not be the holder. Takes
-        /// effect immediately, so the next waiter can acquire before the old holder learns of the loss. Idempotent.
-        ///
-        /// POST /v1/release
-        async fn release(
-            &self,
-            request: tonic::Request<super::ReleaseRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReleaseResponse>, tonic::Status>;
-        /// Asks the holders of a lock, election or semaphore to release it. The request is advisory: each holder receives a
-        /// `release_requested` event and decides what to do. If a member fails during the call, a retry may notify the holders again,
-        /// even with a request ID.
-        ///
-        /// POST /v1/ask-to-release
-        async fn ask_to_release(
-            &self,
-            request: tonic::Request<super::AskToReleaseRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AskToReleaseResponse>,
-            tonic::Status,
-        >;
-        /// Changes the `value` of a holder or waiter, such as the address that an election's leader publishes. The fencing token and the
-        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token.
-        ///
-        /// POST /v1/proclaim
-        async fn proclaim(
-            &self,
-            request: tonic::Request<super::ProclaimRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProclaimResponse>,
-            tonic::Status,
-        >;
-        /// Atomically transfers the leadership of an election to a candidate that has a priority. There is exactly one leader at every
-        /// revision. Fails with `FAILED_PRECONDITION` if the token is not the leader's, if no such candidate exists, or if a candidate
-        /// without a priority is waiting.
-        ///
-        /// POST /v1/hand-over
-        async fn hand_over(
-            &self,
-            request: tonic::Request<super::HandOverRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HandOverResponse>,
-            tonic::Status,
-        >;
-        /// Checks whether a fencing token belongs to a current holder of a lock, election or semaphore. The hold can end right after the
-        /// check; to fence a write to Baton atomically, use a transaction or a write guard.
-        ///
-        /// POST /v1/fence
-        async fn check_fence(
-            &self,
-            request: tonic::Request<super::CheckFenceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckFenceResponse>,
-            tonic::Status,
-        >;
-        /// Sets the total number of permits of a semaphore. Lowering the limit does not revoke permits that are already held.
-        ///
-        /// POST /v1/semaphore/limit
-        async fn set_limit(
-            &self,
-            request: tonic::Request<super::SetLimitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetLimitResponse>,
-            tonic::Status,
-        >;
-        /// Atomically adds to a counter, or reads it. An addition reserves the range [`before`, `value`). Without a request ID, a retry
-        /// may add twice. Fails with `OUT_OF_RANGE` if the sum overflows an `int64`, and with `FAILED_PRECONDITION` if the counter's key
-        /// holds a non-integer value.
-        ///
-        /// POST /v1/counter
-        async fn count(
-            &self,
-            request: tonic::Request<super::CountRequest>,
-        ) -> std::result::Result<tonic::Response<super::CountResponse>, tonic::Status>;
         /// Records a participant's arrival at a countdown latch. Idempotent if `who` is set. Fails with `FAILED_PRECONDITION` if `count`
         /// differs from the latch's count, or if neither is set.
         ///
@@ -6645,6 +6376,31 @@ pub mod baton_server {
             tonic::Response<super::ResetLatchResponse>,
             tonic::Status,
         >;
+        /// Server streaming response type for the Follow method.
+        type FollowStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::FollowResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams all values under a prefix, such as a configuration: immediately, after changes, and every 10 s as a keepalive. Every
+        /// response is a full snapshot at one revision; intermediate states may be skipped. To resume after an error, call again.
+        ///
+        /// Fails with `INVALID_ARGUMENT` as soon as the prefix has more than 1000 keys, or more than 1 MiB of keys and values.
+        ///
+        /// POST /v1/follow
+        async fn follow(
+            &self,
+            request: tonic::Request<super::FollowRequest>,
+        ) -> std::result::Result<tonic::Response<Self::FollowStream>, tonic::Status>;
+        /// Atomically adds to a counter, or reads it. An addition reserves the range [`before`, `value`). Without a request ID, a retry
+        /// may add twice. Fails with `OUT_OF_RANGE` if the sum overflows an `int64`, and with `FAILED_PRECONDITION` if the counter's key
+        /// holds a non-integer value.
+        ///
+        /// POST /v1/counter
+        async fn count(
+            &self,
+            request: tonic::Request<super::CountRequest>,
+        ) -> std::result::Result<tonic::Response<super::CountResponse>, tonic::Status>;
         /// Lists the instances of a service, whatever their status. Instances register with `Hold`.
         ///
         /// POST /v1/service/find
@@ -6730,473 +6486,46 @@ pub mod baton_server {
             tonic::Response<Self::WatchGroupChangesStream>,
             tonic::Status,
         >;
-        /// Enqueues a job. Workers claim jobs with `Hold` or `TakeJobs`, and delivery is at least once. Without a request ID or a `key`,
-        /// a retry may enqueue a duplicate. Fails with `RESOURCE_EXHAUSTED` if the queue would exceed `capacity`.
-        ///
-        /// POST /v1/queue/push
-        async fn push_job(
-            &self,
-            request: tonic::Request<super::PushJobRequest>,
-        ) -> std::result::Result<tonic::Response<super::PushJobResponse>, tonic::Status>;
-        /// Enqueues several jobs in order. Enqueues none if a job is invalid or the queue would exceed `capacity`
-        /// (`RESOURCE_EXHAUSTED`).
-        ///
-        /// The jobs are committed atomically, unless they are too many or too large for one Raft entry. Such a call is validated as a
-        /// whole and committed in parts. If a later part fails, the error says how many jobs were enqueued, and a retry with the same
-        /// request ID enqueues the rest without duplicates.
-        ///
-        /// POST /v1/queue/push-all
-        async fn push_jobs(
-            &self,
-            request: tonic::Request<super::PushJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PushJobsResponse>,
-            tonic::Status,
-        >;
-        /// Claims jobs under a visibility timeout (`time_limit_ms`), for workers that poll instead of keeping a stream open. A job that
-        /// is not acknowledged, failed or returned in time is redelivered.
-        ///
-        /// A retry with the same request ID returns the same jobs while they are still claimed. If the original call is still waiting,
-        /// it fails with `ABORTED`.
-        ///
-        /// POST /v1/queue/take
-        async fn take_jobs(
-            &self,
-            request: tonic::Request<super::TakeJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TakeJobsResponse>,
-            tonic::Status,
-        >;
-        /// Acknowledges finished jobs and claims the next ones in one commit, which is the fastest way to run a worker. Either part may
-        /// be empty. Otherwise behaves like `AcknowledgeJobs` followed by `TakeJobs`. The acknowledgements are committed before the call
-        /// starts to wait. Without a request ID, the retry of a call that failed may list them in `lost`.
-        ///
-        /// POST /v1/queue/next
-        async fn next_jobs(
-            &self,
-            request: tonic::Request<super::NextJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NextJobsResponse>,
-            tonic::Status,
-        >;
-        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
-        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
-        /// claimed with this fencing token.
-        ///
-        /// POST /v1/queue/extend-job
-        async fn extend_job(
-            &self,
-            request: tonic::Request<super::ExtendJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExtendJobResponse>,
-            tonic::Status,
-        >;
-        /// Restarts the visibility timeout of all jobs claimed with a session. Safe to retry without a request ID. Fails with
-        /// `NOT_FOUND` if the session has expired, in which case its claims are lost.
-        ///
-        /// POST /v1/queue/extend
-        async fn extend_jobs(
-            &self,
-            request: tonic::Request<super::ExtendJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExtendJobsResponse>,
-            tonic::Status,
-        >;
-        /// Acknowledges a job: removes it from the queue and writes its `results` in one transaction. A `Hold` stream that holds the job
-        /// ends with `lost`.
-        ///
-        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. Without a request ID, the retry of a
-        /// successful call fails in the same way.
-        ///
-        /// POST /v1/queue/acknowledge
-        async fn acknowledge_job(
-            &self,
-            request: tonic::Request<super::AcknowledgeJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcknowledgeJobResponse>,
-            tonic::Status,
-        >;
-        /// Acknowledges several jobs. Jobs that are no longer claimed with their fencing token are skipped and listed in `lost`.
-        ///
-        /// Jobs are committed in batches of at most 60, so a failed call may have acknowledged only some. Without a request ID, a retry
-        /// lists those jobs in `lost`.
-        ///
-        /// POST /v1/queue/acknowledge-all
-        async fn acknowledge_jobs(
-            &self,
-            request: tonic::Request<super::AcknowledgeJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcknowledgeJobsResponse>,
-            tonic::Status,
-        >;
-        /// Reports a failed attempt. The job is retried after a backoff, or moves to the dead-letter queue if it has exhausted its
-        /// `attempts`. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
-        ///
-        /// POST /v1/queue/fail
-        async fn fail_job(
-            &self,
-            request: tonic::Request<super::FailJobRequest>,
-        ) -> std::result::Result<tonic::Response<super::FailJobResponse>, tonic::Status>;
-        /// Releases a claim without counting an attempt. The job is immediately available at its original position. Fails with
-        /// `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
-        ///
-        /// POST /v1/queue/return
-        async fn return_job(
-            &self,
-            request: tonic::Request<super::ReturnJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReturnJobResponse>,
-            tonic::Status,
-        >;
-        /// Lists one page of the dead-letter queue, with the reason for each job's last failure.
-        ///
-        /// POST /v1/queue/dead
-        async fn dead_jobs(
-            &self,
-            request: tonic::Request<super::DeadJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadJobsResponse>,
-            tonic::Status,
-        >;
-        /// Requeues dead-lettered jobs with their attempt count reset, behind the other jobs of their priority or group. Skips a job
-        /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
-        ///
-        /// POST /v1/queue/revive
-        async fn revive_jobs(
-            &self,
-            request: tonic::Request<super::ReviveJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReviveJobsResponse>,
-            tonic::Status,
-        >;
-        /// Permanently deletes dead-lettered jobs. Skips a job that is not dead-lettered. Each job is a separate transaction.
-        ///
-        /// POST /v1/queue/discard
-        async fn discard_jobs(
-            &self,
-            request: tonic::Request<super::DiscardJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DiscardJobsResponse>,
-            tonic::Status,
-        >;
-        /// Counts a queue's jobs by state, and its idle workers, at one revision.
-        ///
-        /// POST /v1/queue/stats
-        async fn queue_stats(
-            &self,
-            request: tonic::Request<super::QueueStatsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueStatsResponse>,
-            tonic::Status,
-        >;
-        /// Lists one page of the queues that have jobs, idle workers, settings or schedules. Omits queues that the caller may not read.
-        ///
-        /// POST /v1/queue/list
-        async fn list_queues(
-            &self,
-            request: tonic::Request<super::ListQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuesResponse>,
-            tonic::Status,
-        >;
-        /// Returns a queue's policy and job counts. A queue that was never used is empty and has no policy.
-        ///
-        /// POST /v1/queue/get
-        async fn get_queue(
-            &self,
-            request: tonic::Request<super::GetQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::QueueInfo>, tonic::Status>;
-        /// Changes the policy that is stored with a queue. The policy applies to jobs that are already queued.
-        ///
-        /// POST /v1/queue/policy
-        async fn set_queue_policy(
-            &self,
-            request: tonic::Request<super::SetQueuePolicyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetQueuePolicyResponse>,
-            tonic::Status,
-        >;
-        /// Stops the delivery of a queue's jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed.
-        /// Idempotent.
-        ///
-        /// POST /v1/queue/pause
-        async fn pause_queue(
-            &self,
-            request: tonic::Request<super::PauseQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PauseQueueResponse>,
-            tonic::Status,
-        >;
-        /// Resumes the delivery of a paused queue's jobs. Idempotent.
-        ///
-        /// POST /v1/queue/resume
-        async fn resume_queue(
-            &self,
-            request: tonic::Request<super::ResumeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResumeQueueResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a queue's jobs, and keeps its policy and schedules. Jobs are deleted in batches, so a failed call may have deleted
-        /// only some; call again to delete the rest.
-        ///
-        /// POST /v1/queue/purge
-        async fn purge_queue(
-            &self,
-            request: tonic::Request<super::PurgeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PurgeQueueResponse>,
-            tonic::Status,
-        >;
-        /// Lists one page of a queue's jobs in one state, without claiming them.
-        ///
-        /// POST /v1/queue/jobs
-        async fn list_jobs(
-            &self,
-            request: tonic::Request<super::ListJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListJobsResponse>,
-            tonic::Status,
-        >;
-        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
-        /// pushed.
-        ///
-        /// POST /v1/queue/job
-        async fn get_job(
-            &self,
-            request: tonic::Request<super::GetJobRequest>,
-        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status>;
-        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
-        /// Each job is cancelled atomically, and the response reports the outcome of each.
-        ///
-        /// POST /v1/queue/cancel
-        async fn cancel_jobs(
-            &self,
-            request: tonic::Request<super::CancelJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelJobsResponse>,
-            tonic::Status,
-        >;
-        /// Makes jobs that are delayed or in retry backoff available immediately. The response reports the outcome of each.
-        ///
-        /// POST /v1/queue/run-now
-        async fn run_jobs_now(
-            &self,
-            request: tonic::Request<super::RunJobsNowRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunJobsNowResponse>,
-            tonic::Status,
-        >;
-        /// Creates or replaces a schedule, which pushes a job at each tick of a cron expression. Each tick pushes at most one job, even
-        /// across leader changes. Setting an unchanged schedule has no effect, so every instance of a service may set it at startup.
-        ///
-        /// POST /v1/schedule/set
-        async fn set_schedule(
-            &self,
-            request: tonic::Request<super::SetScheduleRequest>,
-        ) -> std::result::Result<tonic::Response<super::ScheduleInfo>, tonic::Status>;
-        /// Deletes a schedule, and keeps the jobs that it has pushed. Idempotent.
-        ///
-        /// POST /v1/schedule/delete
-        async fn delete_schedule(
-            &self,
-            request: tonic::Request<super::DeleteScheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteScheduleResponse>,
-            tonic::Status,
-        >;
-        /// Lists one page of schedules with their next run and last result, including the cron jobs that clients run themselves, such as
-        /// those of `batonctl run`. Omits schedules that the caller may not read.
-        ///
-        /// POST /v1/schedule/list
-        async fn list_schedules(
-            &self,
-            request: tonic::Request<super::ListSchedulesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSchedulesResponse>,
-            tonic::Status,
-        >;
-        /// Acquires permits from a cluster-wide rate limiter, and responds when they are valid. If they cannot become valid within
-        /// `wait_ms`, responds immediately and consumes none. A call that is cancelled while it waits consumes none either.
-        ///
-        /// POST /v1/rate/acquire
-        async fn acquire_rate(
-            &self,
-            request: tonic::Request<super::AcquireRateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcquireRateResponse>,
-            tonic::Status,
-        >;
-        /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
-        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token does not belong to the current holder.
-        ///
-        /// POST /v1/once/complete
-        async fn complete_once(
-            &self,
-            request: tonic::Request<super::CompleteOnceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CompleteOnceResponse>,
-            tonic::Status,
-        >;
-        /// Returns the result of a run-once task, if it has completed.
-        ///
-        /// POST /v1/once/get
-        async fn get_once(
-            &self,
-            request: tonic::Request<super::GetOnceRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetOnceResponse>, tonic::Status>;
-        /// Deletes the result of a run-once task, so that the task can run again. Idempotent.
-        ///
-        /// POST /v1/once/forget
-        async fn forget_once(
-            &self,
-            request: tonic::Request<super::ForgetOnceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ForgetOnceResponse>,
-            tonic::Status,
-        >;
-        /// Closes a barrier, so that `WaitAtBarrier` blocks until it is opened. Succeeds if the barrier is already closed.
-        ///
-        /// POST /v1/barrier/close
-        async fn close_barrier(
-            &self,
-            request: tonic::Request<super::BarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CloseBarrierResponse>,
-            tonic::Status,
-        >;
-        /// Opens a barrier and unblocks all of its waiters. Succeeds if the barrier is already open.
-        ///
-        /// POST /v1/barrier/open
-        async fn open_barrier(
-            &self,
-            request: tonic::Request<super::BarrierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::OpenBarrierResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the WaitAtBarrier method.
-        type WaitAtBarrierStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WaitAtBarrierResponse, tonic::Status>,
+        /// Server streaming response type for the ObserveElection method.
+        type ObserveElectionStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ObserveElectionResponse, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        /// Waits until a barrier is open. While it is closed, sends `open: false` immediately and every 10 s as a keepalive. The stream
-        /// ends after `open: true`.
+        /// Streams the leader of an election: immediately, after changes, and every 10 s as a keepalive. The first response is
+        /// linearizable, and intermediate leaders may be skipped. To resume after an error, call again.
         ///
-        /// POST /v1/barrier/wait
-        async fn wait_at_barrier(
+        /// POST /v1/election/observe
+        async fn observe_election(
             &self,
-            request: tonic::Request<super::BarrierRequest>,
+            request: tonic::Request<super::ObserveElectionRequest>,
         ) -> std::result::Result<
-            tonic::Response<Self::WaitAtBarrierStream>,
+            tonic::Response<Self::ObserveElectionStream>,
             tonic::Status,
         >;
-        /// Adds a write guard: from now on, a write under the prefix must prove that its client holds the lock or leads the election.
-        /// The client either sends its fencing token in the `baton-fencing-token` metadata, or compares the create revision of its key
-        /// in the transaction that writes. Other writes fail with `FAILED_PRECONDITION`.
+        /// Changes the `value` of a holder or waiter, such as the address that an election's leader publishes. The fencing token and the
+        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token.
         ///
-        /// Replaces any guard on the same prefix. Fails with `FAILED_PRECONDITION` if the guard would make its own lock impossible to
-        /// acquire. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/guard/add
-        async fn add_guard(
+        /// POST /v1/proclaim
+        async fn proclaim(
             &self,
-            request: tonic::Request<super::AddGuardRequest>,
+            request: tonic::Request<super::ProclaimRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::AddGuardResponse>,
+            tonic::Response<super::ProclaimResponse>,
             tonic::Status,
         >;
-        /// Removes a write guard. Fails with `NOT_FOUND` if no guard has exactly this prefix. Requires the `root` role if authentication
-        /// is enabled.
+        /// Atomically transfers the leadership of an election to a candidate that has a priority. There is exactly one leader at every
+        /// revision. Fails with `FAILED_PRECONDITION` if the token is not the leader's, if no such candidate exists, or if a candidate
+        /// without a priority is waiting.
         ///
-        /// POST /v1/guard/remove
-        async fn remove_guard(
+        /// POST /v1/hand-over
+        async fn hand_over(
             &self,
-            request: tonic::Request<super::RemoveGuardRequest>,
+            request: tonic::Request<super::HandOverRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::RemoveGuardResponse>,
+            tonic::Response<super::HandOverResponse>,
             tonic::Status,
         >;
-        /// Lists all write guards.
-        ///
-        /// POST /v1/guard/list
-        async fn list_guards(
-            &self,
-            request: tonic::Request<super::ListGuardsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGuardsResponse>,
-            tonic::Status,
-        >;
-        /// Creates a quota, or replaces all its limits. A quota limits the live keys under a prefix, the jobs of a queue, or a user's
-        /// request rate. A request that exceeds a quota has no effect and fails with `RESOURCE_EXHAUSTED`. Writes that do not increase
-        /// the usage always succeed, and renewals and releases are never rate limited.
-        ///
-        /// A cluster has at most 1000 quotas. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/quota/set
-        async fn set_quota(
-            &self,
-            request: tonic::Request<super::SetQuotaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetQuotaResponse>,
-            tonic::Status,
-        >;
-        /// Removes a quota. Fails with `NOT_FOUND` if it does not exist. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/quota/remove
-        async fn remove_quota(
-            &self,
-            request: tonic::Request<super::RemoveQuotaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveQuotaResponse>,
-            tonic::Status,
-        >;
-        /// Lists quotas with their usage. A user without the `root` role gets its own rate limit and the quotas on keys that it may read.
-        ///
-        /// POST /v1/quota/list
-        async fn list_quotas(
-            &self,
-            request: tonic::Request<super::ListQuotasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQuotasResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the Follow method.
-        type FollowStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::FollowResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams all values under a prefix, such as a configuration: immediately, after changes, and every 10 s as a keepalive. Every
-        /// response is a full snapshot at one revision; intermediate states may be skipped. To resume after an error, call again.
-        ///
-        /// Fails with `INVALID_ARGUMENT` as soon as the prefix has more than 1000 keys, or more than 1 MiB of keys and values.
-        ///
-        /// POST /v1/follow
-        async fn follow(
-            &self,
-            request: tonic::Request<super::FollowRequest>,
-        ) -> std::result::Result<tonic::Response<Self::FollowStream>, tonic::Status>;
-        /// Enables, resizes or disables the hold history, a cluster-wide audit log of exclusive locks and leaderships. Semaphores and
-        /// shared holds are not recorded. Compaction does not affect the history. Requires the `root` role if authentication is enabled.
-        ///
-        /// POST /v1/history/keep
-        async fn keep_history(
-            &self,
-            request: tonic::Request<super::KeepHistoryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::KeepHistoryResponse>,
-            tonic::Status,
-        >;
-        /// Returns one page of the hold history: who held a lock or led an election, and when. Requires read permission on the lock's
-        /// keys, or on all keys if `lock` is empty.
-        ///
-        /// POST /v1/history
-        async fn history(
-            &self,
-            request: tonic::Request<super::HistoryRequest>,
-        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
         /// Returns the cluster's members and its problems, most severe first. Omits what the caller may not read. Without a quorum, it
         /// reports that as a problem and describes this member's last known state.
         ///
@@ -7329,6 +6658,685 @@ pub mod baton_server {
             &self,
             request: tonic::Request<super::GetDiagnosticsRequest>,
         ) -> std::result::Result<tonic::Response<super::Diagnostics>, tonic::Status>;
+        /// Enqueues a job. Workers claim jobs with `NextJobs` or `Hold`, and delivery is at least once. Without a request ID or a `key`,
+        /// a retry may enqueue a duplicate. Fails with `RESOURCE_EXHAUSTED` if the queue would exceed `capacity`.
+        ///
+        /// POST /v1/queue/push
+        async fn push_job(
+            &self,
+            request: tonic::Request<super::PushJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::PushJobResponse>, tonic::Status>;
+        /// Enqueues several jobs in order. Enqueues none if a job is invalid or the queue would exceed `capacity`
+        /// (`RESOURCE_EXHAUSTED`).
+        ///
+        /// The jobs are committed atomically, unless they are too many or too large for one Raft entry. Such a call is validated as a
+        /// whole and committed in parts. If a later part fails, the error says how many jobs were enqueued, and a retry with the same
+        /// request ID enqueues the rest without duplicates.
+        ///
+        /// POST /v1/queue/push-all
+        async fn push_jobs(
+            &self,
+            request: tonic::Request<super::PushJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PushJobsResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges finished jobs and claims the next ones in one commit, which is the fastest way to run a worker. Either part may
+        /// be empty. Jobs are claimed under a visibility timeout (`time_limit_ms`): a job that is not acknowledged, failed or returned in
+        /// time is redelivered.
+        ///
+        /// The acknowledgements behave like `AcknowledgeJobs`, and are committed before the call starts to wait. Without a request ID,
+        /// the retry of a call that failed may list them in `lost`. A retry with the same request ID returns the same jobs while they are
+        /// still claimed. If the original call is still waiting, it fails with `ABORTED`.
+        ///
+        /// POST /v1/queue/next
+        async fn next_jobs(
+            &self,
+            request: tonic::Request<super::NextJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::NextJobsResponse>,
+            tonic::Status,
+        >;
+        /// Superseded by `NextJobs`, which also acknowledges jobs. Claims jobs like a `NextJobs` call without `acknowledge`.
+        ///
+        /// POST /v1/queue/take
+        async fn take_jobs(
+            &self,
+            request: tonic::Request<super::TakeJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TakeJobsResponse>,
+            tonic::Status,
+        >;
+        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
+        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
+        /// claimed with this fencing token. To keep all of a session's claims, use `ExtendJobs`.
+        ///
+        /// POST /v1/queue/extend-job
+        async fn extend_job(
+            &self,
+            request: tonic::Request<super::ExtendJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendJobResponse>,
+            tonic::Status,
+        >;
+        /// Restarts the visibility timeout of all jobs claimed with a session. Safe to retry without a request ID. Fails with
+        /// `NOT_FOUND` if the session has expired, in which case its claims are lost.
+        ///
+        /// This is not the batch form of `ExtendJob`: it renews a session, and cannot select jobs or change their timeout.
+        ///
+        /// POST /v1/queue/extend
+        async fn extend_jobs(
+            &self,
+            request: tonic::Request<super::ExtendJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendJobsResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges a job: removes it from the queue and writes its `results` in one transaction. A `Hold` stream that holds the job
+        /// ends with `lost`.
+        ///
+        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. Without a request ID, the retry of a
+        /// successful call fails in the same way.
+        ///
+        /// POST /v1/queue/acknowledge
+        async fn acknowledge_job(
+            &self,
+            request: tonic::Request<super::AcknowledgeJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeJobResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges several jobs. Jobs that are no longer claimed with their fencing token are skipped and listed in `lost`.
+        ///
+        /// Jobs are committed in batches of at most 60, so a failed call may have acknowledged only some. Without a request ID, a retry
+        /// lists those jobs in `lost`.
+        ///
+        /// POST /v1/queue/acknowledge-all
+        async fn acknowledge_jobs(
+            &self,
+            request: tonic::Request<super::AcknowledgeJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeJobsResponse>,
+            tonic::Status,
+        >;
+        /// Reports a failed attempt. The job is retried after a backoff, or moves to the dead-letter queue if it has exhausted its
+        /// `attempts`. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/fail
+        async fn fail_job(
+            &self,
+            request: tonic::Request<super::FailJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::FailJobResponse>, tonic::Status>;
+        /// Releases a claim without counting an attempt. The job is immediately available at its original position. Fails with
+        /// `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/return
+        async fn return_job(
+            &self,
+            request: tonic::Request<super::ReturnJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReturnJobResponse>,
+            tonic::Status,
+        >;
+        /// Superseded by `ListJobs` with the state `DEAD`.
+        /// Lists one page of the dead-letter queue, with the reason for each job's last failure.
+        ///
+        /// POST /v1/queue/dead
+        async fn dead_jobs(
+            &self,
+            request: tonic::Request<super::DeadJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeadJobsResponse>,
+            tonic::Status,
+        >;
+        /// Requeues dead-lettered jobs with their attempt count reset, behind the other jobs of their priority or group. Skips a job
+        /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
+        ///
+        /// POST /v1/queue/revive
+        async fn revive_jobs(
+            &self,
+            request: tonic::Request<super::ReviveJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReviveJobsResponse>,
+            tonic::Status,
+        >;
+        /// Permanently deletes dead-lettered jobs. Skips a job that is not dead-lettered. Each job is a separate transaction.
+        ///
+        /// POST /v1/queue/discard
+        async fn discard_jobs(
+            &self,
+            request: tonic::Request<super::DiscardJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiscardJobsResponse>,
+            tonic::Status,
+        >;
+        /// Superseded by `GetQueue`, which returns the same counts in `stats`.
+        /// Counts a queue's jobs by state, and its idle workers, at one revision.
+        ///
+        /// POST /v1/queue/stats
+        async fn queue_stats(
+            &self,
+            request: tonic::Request<super::QueueStatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueStatsResponse>,
+            tonic::Status,
+        >;
+        /// Lists one page of the queues that have jobs, idle workers, settings or schedules. Omits queues that the caller may not read.
+        ///
+        /// POST /v1/queue/list
+        async fn list_queues(
+            &self,
+            request: tonic::Request<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Returns a queue's policy and job counts. A queue that was never used is empty and has no policy.
+        ///
+        /// POST /v1/queue/get
+        async fn get_queue(
+            &self,
+            request: tonic::Request<super::GetQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueInfo>, tonic::Status>;
+        /// Changes the policy that is stored with a queue. The policy applies to jobs that are already queued.
+        ///
+        /// POST /v1/queue/policy
+        async fn set_queue_policy(
+            &self,
+            request: tonic::Request<super::SetQueuePolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQueuePolicyResponse>,
+            tonic::Status,
+        >;
+        /// Stops the delivery of a queue's jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed.
+        /// Idempotent.
+        ///
+        /// POST /v1/queue/pause
+        async fn pause_queue(
+            &self,
+            request: tonic::Request<super::PauseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseQueueResponse>,
+            tonic::Status,
+        >;
+        /// Resumes the delivery of a paused queue's jobs. Idempotent.
+        ///
+        /// POST /v1/queue/resume
+        async fn resume_queue(
+            &self,
+            request: tonic::Request<super::ResumeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a queue's jobs, and keeps its policy and schedules. Jobs are deleted in batches, so a failed call may have deleted
+        /// only some; call again to delete the rest.
+        ///
+        /// POST /v1/queue/purge
+        async fn purge_queue(
+            &self,
+            request: tonic::Request<super::PurgeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Lists one page of a queue's jobs in one state, without claiming them.
+        ///
+        /// POST /v1/queue/jobs
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
+        /// pushed.
+        ///
+        /// POST /v1/queue/job
+        async fn get_job(
+            &self,
+            request: tonic::Request<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status>;
+        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
+        /// Each job is cancelled atomically, and the response reports the outcome of each.
+        ///
+        /// POST /v1/queue/cancel
+        async fn cancel_jobs(
+            &self,
+            request: tonic::Request<super::CancelJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        >;
+        /// Makes jobs that are delayed or in retry backoff available immediately. The response reports the outcome of each.
+        ///
+        /// POST /v1/queue/run-now
+        async fn run_jobs_now(
+            &self,
+            request: tonic::Request<super::RunJobsNowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunJobsNowResponse>,
+            tonic::Status,
+        >;
+        /// Lists the holders and waiters of a lock, election or semaphore in FIFO order.
+        ///
+        /// POST /v1/line
+        async fn line(
+            &self,
+            request: tonic::Request<super::LineRequest>,
+        ) -> std::result::Result<tonic::Response<super::LineResponse>, tonic::Status>;
+        /// Explains why clients are blocked: returns the holders and waiters with their ages, the surrounding wait-for graph, and any
+        /// deadlock.
+        ///
+        /// POST /v1/why
+        async fn why(
+            &self,
+            request: tonic::Request<super::WhyRequest>,
+        ) -> std::result::Result<tonic::Response<super::WhyResponse>, tonic::Status>;
+        /// Releases a lock, a leadership or permits, or removes a waiter, by fencing token. The caller need not be the holder. Takes
+        /// effect immediately, so the next waiter can acquire before the old holder learns of the loss. Idempotent.
+        ///
+        /// POST /v1/release
+        async fn release(
+            &self,
+            request: tonic::Request<super::ReleaseRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReleaseResponse>, tonic::Status>;
+        /// Asks the holders of a lock, election or semaphore to release it. The request is advisory: each holder receives a
+        /// `release_requested` event and decides what to do. If a member fails during the call, a retry may notify the holders again,
+        /// even with a request ID.
+        ///
+        /// POST /v1/ask-to-release
+        async fn ask_to_release(
+            &self,
+            request: tonic::Request<super::AskToReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AskToReleaseResponse>,
+            tonic::Status,
+        >;
+        /// Checks whether a fencing token belongs to a current holder of a lock, election or semaphore. The hold can end right after the
+        /// check; to fence a write to Baton atomically, use a transaction or a write guard.
+        ///
+        /// POST /v1/fence
+        async fn check_fence(
+            &self,
+            request: tonic::Request<super::CheckFenceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckFenceResponse>,
+            tonic::Status,
+        >;
+        /// Sets the total number of permits of a semaphore. Lowering the limit does not revoke permits that are already held.
+        ///
+        /// POST /v1/semaphore/limit
+        async fn set_limit(
+            &self,
+            request: tonic::Request<super::SetLimitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetLimitResponse>,
+            tonic::Status,
+        >;
+        /// Adds a write guard: from now on, a write under the prefix must prove that its client holds the lock or leads the election.
+        /// The client either sends its fencing token in the `baton-fencing-token` metadata, or compares the create revision of its key
+        /// in the transaction that writes. Other writes fail with `FAILED_PRECONDITION`.
+        ///
+        /// Replaces any guard on the same prefix. Fails with `FAILED_PRECONDITION` if the guard would make its own lock impossible to
+        /// acquire. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/guard/add
+        async fn add_guard(
+            &self,
+            request: tonic::Request<super::AddGuardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddGuardResponse>,
+            tonic::Status,
+        >;
+        /// Removes a write guard. Fails with `NOT_FOUND` if no guard has exactly this prefix. Requires the `root` role if authentication
+        /// is enabled.
+        ///
+        /// POST /v1/guard/remove
+        async fn remove_guard(
+            &self,
+            request: tonic::Request<super::RemoveGuardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveGuardResponse>,
+            tonic::Status,
+        >;
+        /// Lists all write guards.
+        ///
+        /// POST /v1/guard/list
+        async fn list_guards(
+            &self,
+            request: tonic::Request<super::ListGuardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGuardsResponse>,
+            tonic::Status,
+        >;
+        /// Enables, resizes or disables the hold history, a cluster-wide audit log of exclusive locks and leaderships. Semaphores and
+        /// shared holds are not recorded. Compaction does not affect the history. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/history/keep
+        async fn keep_history(
+            &self,
+            request: tonic::Request<super::KeepHistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeepHistoryResponse>,
+            tonic::Status,
+        >;
+        /// Returns one page of the hold history: who held a lock or led an election, and when. Requires read permission on the lock's
+        /// keys, or on all keys if `lock` is empty.
+        ///
+        /// POST /v1/history
+        async fn history(
+            &self,
+            request: tonic::Request<super::HistoryRequest>,
+        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
+        /// Creates a quota, or replaces all its limits. A quota limits the live keys under a prefix, the jobs of a queue, or a user's
+        /// request rate. A request that exceeds a quota has no effect and fails with `RESOURCE_EXHAUSTED`. Writes that do not increase
+        /// the usage always succeed, and renewals and releases are never rate limited.
+        ///
+        /// A cluster has at most 1000 quotas. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/set
+        async fn set_quota(
+            &self,
+            request: tonic::Request<super::SetQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQuotaResponse>,
+            tonic::Status,
+        >;
+        /// Removes a quota. Fails with `NOT_FOUND` if it does not exist. Requires the `root` role if authentication is enabled.
+        ///
+        /// POST /v1/quota/remove
+        async fn remove_quota(
+            &self,
+            request: tonic::Request<super::RemoveQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQuotaResponse>,
+            tonic::Status,
+        >;
+        /// Lists quotas with their usage. A user without the `root` role gets its own rate limit and the quotas on keys that it may read.
+        ///
+        /// POST /v1/quota/list
+        async fn list_quotas(
+            &self,
+            request: tonic::Request<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        >;
+        /// Acquires permits from a cluster-wide rate limiter, and responds when they are valid. If they cannot become valid within
+        /// `wait_ms`, responds immediately and consumes none. A call that is cancelled while it waits consumes none either.
+        ///
+        /// POST /v1/rate/acquire
+        async fn acquire_rate(
+            &self,
+            request: tonic::Request<super::AcquireRateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcquireRateResponse>,
+            tonic::Status,
+        >;
+        /// Stores the result of a run-once task and releases the task's lock, in one transaction. Acquire the lock with the `once` field
+        /// of `Hold`. Fails with `FAILED_PRECONDITION` if the fencing token does not belong to the current holder.
+        ///
+        /// POST /v1/once/complete
+        async fn complete_once(
+            &self,
+            request: tonic::Request<super::CompleteOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteOnceResponse>,
+            tonic::Status,
+        >;
+        /// Returns the result of a run-once task, if it has completed.
+        ///
+        /// POST /v1/once/get
+        async fn get_once(
+            &self,
+            request: tonic::Request<super::GetOnceRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetOnceResponse>, tonic::Status>;
+        /// Deletes the result of a run-once task, so that the task can run again. Idempotent.
+        ///
+        /// POST /v1/once/forget
+        async fn forget_once(
+            &self,
+            request: tonic::Request<super::ForgetOnceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetOnceResponse>,
+            tonic::Status,
+        >;
+        /// Creates or replaces a schedule, which pushes a job at each tick of a cron expression. Each tick pushes at most one job, even
+        /// across leader changes. Setting an unchanged schedule has no effect, so every instance of a service may set it at startup.
+        ///
+        /// POST /v1/schedule/set
+        async fn set_schedule(
+            &self,
+            request: tonic::Request<super::SetScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScheduleInfo>, tonic::Status>;
+        /// Deletes a schedule, and keeps the jobs that it has pushed. Idempotent.
+        ///
+        /// POST /v1/schedule/delete
+        async fn delete_schedule(
+            &self,
+            request: tonic::Request<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        >;
+        /// Lists one page of schedules with their next run and last result, including the cron jobs that clients run themselves, such as
+        /// those of `batonctl run`. Omits schedules that the caller may not read.
+        ///
+        /// POST /v1/schedule/list
+        async fn list_schedules(
+            &self,
+            request: tonic::Request<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        >;
+        /// Opens a session: a lease that the client renews, and that owns the client's holds. A hold ends only when it is released or
+        /// the session expires, never because a connection closes. A process needs one session for all of its threads. To claim jobs
+        /// with a session, use `NextJobs` with `client_renews`.
+        ///
+        /// Safe to retry without a request ID, because an unused session expires. Fails with `UNIMPLEMENTED` until all members support
+        /// sessions.
+        ///
+        /// POST /v1/session/open
+        async fn open_session(
+            &self,
+            request: tonic::Request<super::OpenSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenSessionResponse>,
+            tonic::Status,
+        >;
+        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never shed or rate limited. Fails with
+        /// `NOT_FOUND` if the session has expired, in which case its holds are lost.
+        ///
+        /// POST /v1/session/renew
+        async fn renew_session(
+            &self,
+            request: tonic::Request<super::RenewSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewSessionResponse>,
+            tonic::Status,
+        >;
+        /// Closes a session and releases all of its holds. Idempotent.
+        ///
+        /// POST /v1/session/close
+        async fn close_session(
+            &self,
+            request: tonic::Request<super::CloseSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseSessionResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the WatchSession method.
+        type WatchSessionStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WatchSessionResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams the status of a session's holds: a snapshot of all holds, then each change, and a keepalive every third of the TTL,
+        /// at most 10 s apart. The stream does not renew the session, and closing it releases nothing. To resume after an error, call
+        /// again on any member. Fails with `NOT_FOUND` when the session ends, and with `UNAVAILABLE` if the member loses its leader.
+        ///
+        /// POST /v1/session/watch
+        async fn watch_session(
+            &self,
+            request: tonic::Request<super::WatchSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchSessionStream>,
+            tonic::Status,
+        >;
+        /// Acquires a lock, permits, a leadership or a registration for a session, or joins its wait queue. The call does not wait:
+        /// `WatchSession` reports when a waiting hold is granted. Holds of one session exclude each other like those of two sessions.
+        ///
+        /// Idempotent by `id`. A retry on any member returns the hold's current status, so a lost hold is never granted again. End every
+        /// hold with `ReleaseHold`, even if it was lost or this call failed, unless the reason was `BUSY` or `STALE_HOLD_ID`.
+        ///
+        /// Fails with `ABORTED` if `no_wait` finds the resource busy, if waiting would deadlock, or if `id` is stale; with `NOT_FOUND` if
+        /// the session has expired; and with `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
+        ///
+        /// POST /v1/session/acquire
+        async fn acquire(
+            &self,
+            request: tonic::Request<super::AcquireRequest>,
+        ) -> std::result::Result<tonic::Response<super::HoldStatus>, tonic::Status>;
+        /// Ends a hold of a session, whether it is waiting, held or lost. Afterwards, an `Acquire` with its ID has no effect, even if it
+        /// was sent earlier and arrives late. Idempotent.
+        ///
+        /// POST /v1/session/release
+        async fn release_hold(
+            &self,
+            request: tonic::Request<super::ReleaseHoldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseHoldResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the Hold method.
+        type HoldStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::HoldResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Acquires a lock, permits, a leadership, a job or a registration, and holds it while the stream is open. The server grants and
+        /// renews the lease. By default, the hold is released as soon as the call is cancelled or the connection closes; see
+        /// `keep_on_disconnect`. This suits `curl` and short scripts. Behind a proxy, which can close the connection of a live client or
+        /// keep that of a dead one open, use `OpenSession` and `Acquire`.
+        ///
+        /// The server sends a response for each event, and a keepalive after each lease renewal, every third of `ttl_ms`. If the last
+        /// `safe_until_ms` passes without another response, the client must assume that it has lost the hold.
+        ///
+        /// If the member fails, resume on another member before the lease expires: repeat the request with the `session` and
+        /// `fencing_token` of the last response. The client keeps its hold or its position in the wait queue. If that has ended in the
+        /// meantime, the response is `lost`: resuming never grants a new token or another job.
+        ///
+        /// Fails with `ABORTED` if `wait_ms` elapses or if waiting would deadlock, `NOT_FOUND` if `session` has expired, and
+        /// `FAILED_PRECONDITION` if `permits` exceeds the semaphore's limit.
+        ///
+        /// POST /v1/hold
+        async fn hold(
+            &self,
+            request: tonic::Request<super::HoldRequest>,
+        ) -> std::result::Result<tonic::Response<Self::HoldStream>, tonic::Status>;
+        /// Creates a shard group or changes its configuration. The leader assigns each shard to one of the group's workers, which join
+        /// with `Acquire`. The owner of a removed shard is asked to release it, as in a rebalance. Fails with `NOT_FOUND` if the group
+        /// does not exist and the request has no shards.
+        ///
+        /// POST /v1/shards/set
+        async fn set_shard_group(
+            &self,
+            request: tonic::Request<super::SetShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetShardGroupResponse>,
+            tonic::Status,
+        >;
+        /// Returns a shard group's configuration and workers at one revision. Fails with `NOT_FOUND` if the group does not exist.
+        ///
+        /// POST /v1/shards/get
+        async fn get_shard_group(
+            &self,
+            request: tonic::Request<super::GetShardGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::ShardGroupInfo>, tonic::Status>;
+        /// Lists one page of the names of shard groups. Omits groups that the caller may not read.
+        ///
+        /// POST /v1/shards/list
+        async fn list_shard_groups(
+            &self,
+            request: tonic::Request<super::ListShardGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShardGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a shard group. Idempotent. Fails with `FAILED_PRECONDITION` while the group has a worker or an owner.
+        ///
+        /// POST /v1/shards/delete
+        async fn delete_shard_group(
+            &self,
+            request: tonic::Request<super::DeleteShardGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShardGroupResponse>,
+            tonic::Status,
+        >;
+        /// Drains a worker: moves its shards to other workers and assigns it no new ones. `undo` ends the drain. The drain persists across
+        /// restarts of the worker.
+        ///
+        /// POST /v1/shards/drain
+        async fn drain_shard_worker(
+            &self,
+            request: tonic::Request<super::DrainShardWorkerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DrainShardWorkerResponse>,
+            tonic::Status,
+        >;
+        /// Returns the shards that a worker owns, and extends their deadline. A worker calls this in a loop, one call at a time, for as
+        /// long as it is a member or owns a shard. The call is a linearizable read that writes nothing and does not renew the session.
+        /// Fails with `NOT_FOUND` if the session has expired.
+        ///
+        /// POST /v1/shards/sync
+        async fn sync_shards(
+            &self,
+            request: tonic::Request<super::SyncShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SyncShardsResponse>,
+            tonic::Status,
+        >;
+        /// Ends ownerships, so that the shards can be granted again. Call it once the work on a shard has stopped, even if the ownership
+        /// was lost. Idempotent.
+        ///
+        /// POST /v1/shards/release
+        async fn release_shards(
+            &self,
+            request: tonic::Request<super::ReleaseShardsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseShardsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the owner of one shard. Fails with `NOT_FOUND` if the group or the shard does not exist.
+        ///
+        /// POST /v1/shards/owner
+        async fn find_shard_owner(
+            &self,
+            request: tonic::Request<super::FindShardOwnerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindShardOwnerResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the WatchShardOwners method.
+        type WatchShardOwnersStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ShardOwnerChanges, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams a snapshot of a group's configuration and owners, then the changes, and about every 10 s a keepalive. Changes are
+        /// coalesced into at most one response per 100 ms. To resume after an error, call again.
+        ///
+        /// POST /v1/shards/watch
+        async fn watch_shard_owners(
+            &self,
+            request: tonic::Request<super::WatchShardOwnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchShardOwnersStream>,
+            tonic::Status,
+        >;
     }
     /// Locks, elections, semaphores, shard groups, job queues, schedules, rate limiters, run-once tasks, counters, latches, barriers,
     /// service discovery and write guards.
@@ -7471,23 +7479,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/OpenSession" => {
+                "/baton.v1.Baton/CloseBarrier" => {
                     #[allow(non_camel_case_types)]
-                    struct OpenSessionSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::OpenSessionRequest>
-                    for OpenSessionSvc<T> {
-                        type Response = super::OpenSessionResponse;
+                    struct CloseBarrierSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::BarrierRequest>
+                    for CloseBarrierSvc<T> {
+                        type Response = super::CloseBarrierResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::OpenSessionRequest>,
+                            request: tonic::Request<super::BarrierRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::open_session(&inner, request).await
+                                <T as Baton>::close_barrier(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -7498,7 +7506,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = OpenSessionSvc(inner);
+                        let method = CloseBarrierSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7514,25 +7522,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/RenewSession" => {
+                "/baton.v1.Baton/OpenBarrier" => {
                     #[allow(non_camel_case_types)]
-                    struct RenewSessionSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::RenewSessionRequest>
-                    for RenewSessionSvc<T> {
-                        type Response = super::RenewSessionResponse;
+                    struct OpenBarrierSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::BarrierRequest>
+                    for OpenBarrierSvc<T> {
+                        type Response = super::OpenBarrierResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::RenewSessionRequest>,
+                            request: tonic::Request<super::BarrierRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::renew_session(&inner, request).await
+                                <T as Baton>::open_barrier(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -7543,7 +7549,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = RenewSessionSvc(inner);
+                        let method = OpenBarrierSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7559,71 +7565,26 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/CloseSession" => {
+                "/baton.v1.Baton/WaitAtBarrier" => {
                     #[allow(non_camel_case_types)]
-                    struct CloseSessionSvc<T: Baton>(pub Arc<T>);
+                    struct WaitAtBarrierSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::CloseSessionRequest>
-                    for CloseSessionSvc<T> {
-                        type Response = super::CloseSessionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CloseSessionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::close_session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CloseSessionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/WatchSession" => {
-                    #[allow(non_camel_case_types)]
-                    struct WatchSessionSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::ServerStreamingService<super::WatchSessionRequest>
-                    for WatchSessionSvc<T> {
-                        type Response = super::WatchSessionResponse;
-                        type ResponseStream = T::WatchSessionStream;
+                    > tonic::server::ServerStreamingService<super::BarrierRequest>
+                    for WaitAtBarrierSvc<T> {
+                        type Response = super::WaitAtBarrierResponse;
+                        type ResponseStream = T::WaitAtBarrierStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::WatchSessionRequest>,
+                            request: tonic::Request<super::BarrierRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::watch_session(&inner, request).await
+                                <T as Baton>::wait_at_barrier(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -7634,7 +7595,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = WatchSessionSvc(inner);
+                        let method = WaitAtBarrierSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7646,979 +7607,6 @@ pub mod baton_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Acquire" => {
-                    #[allow(non_camel_case_types)]
-                    struct AcquireSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::AcquireRequest>
-                    for AcquireSvc<T> {
-                        type Response = super::HoldStatus;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AcquireRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::acquire(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AcquireSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/ReleaseHold" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseHoldSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ReleaseHoldRequest>
-                    for ReleaseHoldSvc<T> {
-                        type Response = super::ReleaseHoldResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseHoldRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::release_hold(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseHoldSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/ObserveElection" => {
-                    #[allow(non_camel_case_types)]
-                    struct ObserveElectionSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::ServerStreamingService<
-                        super::ObserveElectionRequest,
-                    > for ObserveElectionSvc<T> {
-                        type Response = super::ObserveElectionResponse;
-                        type ResponseStream = T::ObserveElectionStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ObserveElectionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::observe_election(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ObserveElectionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/SetShardGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetShardGroupSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::SetShardGroupRequest>
-                    for SetShardGroupSvc<T> {
-                        type Response = super::SetShardGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetShardGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::set_shard_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetShardGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/GetShardGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetShardGroupSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::GetShardGroupRequest>
-                    for GetShardGroupSvc<T> {
-                        type Response = super::ShardGroupInfo;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetShardGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::get_shard_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetShardGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/ListShardGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListShardGroupsSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::ListShardGroupsRequest>
-                    for ListShardGroupsSvc<T> {
-                        type Response = super::ListShardGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListShardGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::list_shard_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListShardGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/DeleteShardGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteShardGroupSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::DeleteShardGroupRequest>
-                    for DeleteShardGroupSvc<T> {
-                        type Response = super::DeleteShardGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteShardGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::delete_shard_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteShardGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/DrainShardWorker" => {
-                    #[allow(non_camel_case_types)]
-                    struct DrainShardWorkerSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::DrainShardWorkerRequest>
-                    for DrainShardWorkerSvc<T> {
-                        type Response = super::DrainShardWorkerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DrainShardWorkerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::drain_shard_worker(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DrainShardWorkerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/SyncShards" => {
-                    #[allow(non_camel_case_types)]
-                    struct SyncShardsSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::SyncShardsRequest>
-                    for SyncShardsSvc<T> {
-                        type Response = super::SyncShardsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SyncShardsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::sync_shards(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SyncShardsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/ReleaseShards" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseShardsSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::ReleaseShardsRequest>
-                    for ReleaseShardsSvc<T> {
-                        type Response = super::ReleaseShardsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseShardsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::release_shards(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseShardsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/FindShardOwner" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindShardOwnerSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::FindShardOwnerRequest>
-                    for FindShardOwnerSvc<T> {
-                        type Response = super::FindShardOwnerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FindShardOwnerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::find_shard_owner(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindShardOwnerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/WatchShardOwners" => {
-                    #[allow(non_camel_case_types)]
-                    struct WatchShardOwnersSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::ServerStreamingService<
-                        super::WatchShardOwnersRequest,
-                    > for WatchShardOwnersSvc<T> {
-                        type Response = super::ShardOwnerChanges;
-                        type ResponseStream = T::WatchShardOwnersStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WatchShardOwnersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::watch_shard_owners(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WatchShardOwnersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Hold" => {
-                    #[allow(non_camel_case_types)]
-                    struct HoldSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::ServerStreamingService<super::HoldRequest>
-                    for HoldSvc<T> {
-                        type Response = super::HoldResponse;
-                        type ResponseStream = T::HoldStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HoldRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::hold(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HoldSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Line" => {
-                    #[allow(non_camel_case_types)]
-                    struct LineSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::LineRequest>
-                    for LineSvc<T> {
-                        type Response = super::LineResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LineRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::line(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LineSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Why" => {
-                    #[allow(non_camel_case_types)]
-                    struct WhySvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::WhyRequest>
-                    for WhySvc<T> {
-                        type Response = super::WhyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WhyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::why(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WhySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Release" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ReleaseRequest>
-                    for ReleaseSvc<T> {
-                        type Response = super::ReleaseResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::release(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/AskToRelease" => {
-                    #[allow(non_camel_case_types)]
-                    struct AskToReleaseSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::AskToReleaseRequest>
-                    for AskToReleaseSvc<T> {
-                        type Response = super::AskToReleaseResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AskToReleaseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::ask_to_release(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AskToReleaseSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Proclaim" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProclaimSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ProclaimRequest>
-                    for ProclaimSvc<T> {
-                        type Response = super::ProclaimResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProclaimRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::proclaim(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProclaimSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/HandOver" => {
-                    #[allow(non_camel_case_types)]
-                    struct HandOverSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::HandOverRequest>
-                    for HandOverSvc<T> {
-                        type Response = super::HandOverResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HandOverRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::hand_over(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HandOverSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/CheckFence" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckFenceSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::CheckFenceRequest>
-                    for CheckFenceSvc<T> {
-                        type Response = super::CheckFenceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckFenceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::check_fence(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckFenceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/SetLimit" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetLimitSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::SetLimitRequest>
-                    for SetLimitSvc<T> {
-                        type Response = super::SetLimitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetLimitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::set_limit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetLimitSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Count" => {
-                    #[allow(non_camel_case_types)]
-                    struct CountSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::CountRequest>
-                    for CountSvc<T> {
-                        type Response = super::CountResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CountRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::count(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CountSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8742,6 +7730,95 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResetLatchSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/Follow" => {
+                    #[allow(non_camel_case_types)]
+                    struct FollowSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::ServerStreamingService<super::FollowRequest>
+                    for FollowSvc<T> {
+                        type Response = super::FollowResponse;
+                        type ResponseStream = T::FollowStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FollowRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::follow(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FollowSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/Count" => {
+                    #[allow(non_camel_case_types)]
+                    struct CountSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::CountRequest>
+                    for CountSvc<T> {
+                        type Response = super::CountResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CountRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::count(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CountSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9027,6 +8104,759 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
+                "/baton.v1.Baton/ObserveElection" => {
+                    #[allow(non_camel_case_types)]
+                    struct ObserveElectionSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::ServerStreamingService<
+                        super::ObserveElectionRequest,
+                    > for ObserveElectionSvc<T> {
+                        type Response = super::ObserveElectionResponse;
+                        type ResponseStream = T::ObserveElectionStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ObserveElectionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::observe_election(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ObserveElectionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/Proclaim" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProclaimSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ProclaimRequest>
+                    for ProclaimSvc<T> {
+                        type Response = super::ProclaimResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProclaimRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::proclaim(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProclaimSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/HandOver" => {
+                    #[allow(non_camel_case_types)]
+                    struct HandOverSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::HandOverRequest>
+                    for HandOverSvc<T> {
+                        type Response = super::HandOverResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HandOverRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::hand_over(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HandOverSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetOverview" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetOverviewSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::GetOverviewRequest>
+                    for GetOverviewSvc<T> {
+                        type Response = super::Overview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetOverviewRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_overview(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetOverviewSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListLocks" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListLocksSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListLocksRequest>
+                    for ListLocksSvc<T> {
+                        type Response = super::ListLocksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListLocksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_locks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListLocksSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DescribeLock" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeLockSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DescribeLockRequest>
+                    for DescribeLockSvc<T> {
+                        type Response = super::DescribeLockResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeLockRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::describe_lock(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeLockSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetWaitGraph" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetWaitGraphSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::GetWaitGraphRequest>
+                    for GetWaitGraphSvc<T> {
+                        type Response = super::WaitGraph;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetWaitGraphRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_wait_graph(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetWaitGraphSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListSessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSessionsSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::ListSessionsRequest>
+                    for ListSessionsSvc<T> {
+                        type Response = super::ListSessionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSessionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSessionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DescribeSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSessionSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DescribeSessionRequest>
+                    for DescribeSessionSvc<T> {
+                        type Response = super::SessionInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeSessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::describe_session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSessionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListServices" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListServicesSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListRequest>
+                    for ListServicesSvc<T> {
+                        type Response = super::ListServicesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_services(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListServicesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DescribeService" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeServiceSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DescribeServiceRequest>
+                    for DescribeServiceSvc<T> {
+                        type Response = super::DescribeServiceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeServiceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::describe_service(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeServiceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DrainInstance" => {
+                    #[allow(non_camel_case_types)]
+                    struct DrainInstanceSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DrainInstanceRequest>
+                    for DrainInstanceSvc<T> {
+                        type Response = super::DrainInstanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DrainInstanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::drain_instance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DrainInstanceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListGroups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListGroupsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListRequest>
+                    for ListGroupsSvc<T> {
+                        type Response = super::ListGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListGroupsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DescribeGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeGroupSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DescribeGroupRequest>
+                    for DescribeGroupSvc<T> {
+                        type Response = super::DescribeGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::describe_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListDoubleBarriers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDoubleBarriersSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListRequest>
+                    for ListDoubleBarriersSvc<T> {
+                        type Response = super::ListDoubleBarriersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_double_barriers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDoubleBarriersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetQueueActivity" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetQueueActivitySvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::GetQueueActivityRequest>
+                    for GetQueueActivitySvc<T> {
+                        type Response = super::QueueActivity;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetQueueActivityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_queue_activity(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetQueueActivitySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetDiagnostics" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetDiagnosticsSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::GetDiagnosticsRequest>
+                    for GetDiagnosticsSvc<T> {
+                        type Response = super::Diagnostics;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetDiagnosticsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_diagnostics(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetDiagnosticsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/baton.v1.Baton/PushJob" => {
                     #[allow(non_camel_case_types)]
                     struct PushJobSvc<T: Baton>(pub Arc<T>);
@@ -9113,49 +8943,6 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/TakeJobs" => {
-                    #[allow(non_camel_case_types)]
-                    struct TakeJobsSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::TakeJobsRequest>
-                    for TakeJobsSvc<T> {
-                        type Response = super::TakeJobsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TakeJobsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::take_jobs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TakeJobsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/baton.v1.Baton/NextJobs" => {
                     #[allow(non_camel_case_types)]
                     struct NextJobsSvc<T: Baton>(pub Arc<T>);
@@ -9184,6 +8971,49 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = NextJobsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/TakeJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct TakeJobsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::TakeJobsRequest>
+                    for TakeJobsSvc<T> {
+                        type Response = super::TakeJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TakeJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::take_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TakeJobsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10065,23 +9895,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/SetSchedule" => {
+                "/baton.v1.Baton/Line" => {
                     #[allow(non_camel_case_types)]
-                    struct SetScheduleSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::SetScheduleRequest>
-                    for SetScheduleSvc<T> {
-                        type Response = super::ScheduleInfo;
+                    struct LineSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::LineRequest>
+                    for LineSvc<T> {
+                        type Response = super::LineResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::SetScheduleRequest>,
+                            request: tonic::Request<super::LineRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::set_schedule(&inner, request).await
+                                <T as Baton>::line(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10092,7 +9922,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = SetScheduleSvc(inner);
+                        let method = LineSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10108,25 +9938,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/DeleteSchedule" => {
+                "/baton.v1.Baton/Why" => {
                     #[allow(non_camel_case_types)]
-                    struct DeleteScheduleSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::DeleteScheduleRequest>
-                    for DeleteScheduleSvc<T> {
-                        type Response = super::DeleteScheduleResponse;
+                    struct WhySvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::WhyRequest>
+                    for WhySvc<T> {
+                        type Response = super::WhyResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::DeleteScheduleRequest>,
+                            request: tonic::Request<super::WhyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::delete_schedule(&inner, request).await
+                                <T as Baton>::why(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10137,7 +9965,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = DeleteScheduleSvc(inner);
+                        let method = WhySvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10153,25 +9981,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/ListSchedules" => {
+                "/baton.v1.Baton/Release" => {
                     #[allow(non_camel_case_types)]
-                    struct ListSchedulesSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::ListSchedulesRequest>
-                    for ListSchedulesSvc<T> {
-                        type Response = super::ListSchedulesResponse;
+                    struct ReleaseSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ReleaseRequest>
+                    for ReleaseSvc<T> {
+                        type Response = super::ReleaseResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::ListSchedulesRequest>,
+                            request: tonic::Request<super::ReleaseRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::list_schedules(&inner, request).await
+                                <T as Baton>::release(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10182,7 +10008,482 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = ListSchedulesSvc(inner);
+                        let method = ReleaseSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/AskToRelease" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskToReleaseSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::AskToReleaseRequest>
+                    for AskToReleaseSvc<T> {
+                        type Response = super::AskToReleaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AskToReleaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::ask_to_release(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskToReleaseSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/CheckFence" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckFenceSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::CheckFenceRequest>
+                    for CheckFenceSvc<T> {
+                        type Response = super::CheckFenceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckFenceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::check_fence(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckFenceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/SetLimit" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetLimitSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SetLimitRequest>
+                    for SetLimitSvc<T> {
+                        type Response = super::SetLimitResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetLimitRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::set_limit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetLimitSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/AddGuard" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddGuardSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::AddGuardRequest>
+                    for AddGuardSvc<T> {
+                        type Response = super::AddGuardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddGuardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::add_guard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddGuardSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/RemoveGuard" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveGuardSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::RemoveGuardRequest>
+                    for RemoveGuardSvc<T> {
+                        type Response = super::RemoveGuardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveGuardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::remove_guard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveGuardSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListGuards" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListGuardsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListGuardsRequest>
+                    for ListGuardsSvc<T> {
+                        type Response = super::ListGuardsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListGuardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_guards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListGuardsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/KeepHistory" => {
+                    #[allow(non_camel_case_types)]
+                    struct KeepHistorySvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::KeepHistoryRequest>
+                    for KeepHistorySvc<T> {
+                        type Response = super::KeepHistoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KeepHistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::keep_history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KeepHistorySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/History" => {
+                    #[allow(non_camel_case_types)]
+                    struct HistorySvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::HistoryRequest>
+                    for HistorySvc<T> {
+                        type Response = super::HistoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HistorySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/SetQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetQuotaSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SetQuotaRequest>
+                    for SetQuotaSvc<T> {
+                        type Response = super::SetQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::set_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetQuotaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/RemoveQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveQuotaSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::RemoveQuotaRequest>
+                    for RemoveQuotaSvc<T> {
+                        type Response = super::RemoveQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::remove_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveQuotaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListQuotas" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQuotasSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ListQuotasRequest>
+                    for ListQuotasSvc<T> {
+                        type Response = super::ListQuotasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQuotasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_quotas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQuotasSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10372,23 +10673,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/CloseBarrier" => {
+                "/baton.v1.Baton/SetSchedule" => {
                     #[allow(non_camel_case_types)]
-                    struct CloseBarrierSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::BarrierRequest>
-                    for CloseBarrierSvc<T> {
-                        type Response = super::CloseBarrierResponse;
+                    struct SetScheduleSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SetScheduleRequest>
+                    for SetScheduleSvc<T> {
+                        type Response = super::ScheduleInfo;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::BarrierRequest>,
+                            request: tonic::Request<super::SetScheduleRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::close_barrier(&inner, request).await
+                                <T as Baton>::set_schedule(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10399,7 +10700,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = CloseBarrierSvc(inner);
+                        let method = SetScheduleSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10415,69 +10716,249 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/OpenBarrier" => {
+                "/baton.v1.Baton/DeleteSchedule" => {
                     #[allow(non_camel_case_types)]
-                    struct OpenBarrierSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::BarrierRequest>
-                    for OpenBarrierSvc<T> {
-                        type Response = super::OpenBarrierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BarrierRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::open_barrier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = OpenBarrierSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/WaitAtBarrier" => {
-                    #[allow(non_camel_case_types)]
-                    struct WaitAtBarrierSvc<T: Baton>(pub Arc<T>);
+                    struct DeleteScheduleSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::ServerStreamingService<super::BarrierRequest>
-                    for WaitAtBarrierSvc<T> {
-                        type Response = super::WaitAtBarrierResponse;
-                        type ResponseStream = T::WaitAtBarrierStream;
+                    > tonic::server::UnaryService<super::DeleteScheduleRequest>
+                    for DeleteScheduleSvc<T> {
+                        type Response = super::DeleteScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::delete_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ListSchedules" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSchedulesSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::ListSchedulesRequest>
+                    for ListSchedulesSvc<T> {
+                        type Response = super::ListSchedulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSchedulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::list_schedules(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSchedulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/OpenSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenSessionSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::OpenSessionRequest>
+                    for OpenSessionSvc<T> {
+                        type Response = super::OpenSessionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenSessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::open_session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenSessionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/RenewSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewSessionSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::RenewSessionRequest>
+                    for RenewSessionSvc<T> {
+                        type Response = super::RenewSessionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewSessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::renew_session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewSessionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/CloseSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct CloseSessionSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::CloseSessionRequest>
+                    for CloseSessionSvc<T> {
+                        type Response = super::CloseSessionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CloseSessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::close_session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CloseSessionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/WatchSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchSessionSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::ServerStreamingService<super::WatchSessionRequest>
+                    for WatchSessionSvc<T> {
+                        type Response = super::WatchSessionResponse;
+                        type ResponseStream = T::WatchSessionStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::BarrierRequest>,
+                            request: tonic::Request<super::WatchSessionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::wait_at_barrier(&inner, request).await
+                                <T as Baton>::watch_session(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10488,7 +10969,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = WaitAtBarrierSvc(inner);
+                        let method = WatchSessionSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10504,23 +10985,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/AddGuard" => {
+                "/baton.v1.Baton/Acquire" => {
                     #[allow(non_camel_case_types)]
-                    struct AddGuardSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::AddGuardRequest>
-                    for AddGuardSvc<T> {
-                        type Response = super::AddGuardResponse;
+                    struct AcquireSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::AcquireRequest>
+                    for AcquireSvc<T> {
+                        type Response = super::HoldStatus;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::AddGuardRequest>,
+                            request: tonic::Request<super::AcquireRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::add_guard(&inner, request).await
+                                <T as Baton>::acquire(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10531,7 +11012,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = AddGuardSvc(inner);
+                        let method = AcquireSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10547,23 +11028,23 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/RemoveGuard" => {
+                "/baton.v1.Baton/ReleaseHold" => {
                     #[allow(non_camel_case_types)]
-                    struct RemoveGuardSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::RemoveGuardRequest>
-                    for RemoveGuardSvc<T> {
-                        type Response = super::RemoveGuardResponse;
+                    struct ReleaseHoldSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::ReleaseHoldRequest>
+                    for ReleaseHoldSvc<T> {
+                        type Response = super::ReleaseHoldResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::RemoveGuardRequest>,
+                            request: tonic::Request<super::ReleaseHoldRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::remove_guard(&inner, request).await
+                                <T as Baton>::release_hold(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10574,7 +11055,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = RemoveGuardSvc(inner);
+                        let method = ReleaseHoldSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10590,198 +11071,26 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/ListGuards" => {
+                "/baton.v1.Baton/Hold" => {
                     #[allow(non_camel_case_types)]
-                    struct ListGuardsSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ListGuardsRequest>
-                    for ListGuardsSvc<T> {
-                        type Response = super::ListGuardsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGuardsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::list_guards(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGuardsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/SetQuota" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetQuotaSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::SetQuotaRequest>
-                    for SetQuotaSvc<T> {
-                        type Response = super::SetQuotaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetQuotaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::set_quota(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetQuotaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/RemoveQuota" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveQuotaSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::RemoveQuotaRequest>
-                    for RemoveQuotaSvc<T> {
-                        type Response = super::RemoveQuotaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveQuotaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::remove_quota(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveQuotaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/ListQuotas" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListQuotasSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ListQuotasRequest>
-                    for ListQuotasSvc<T> {
-                        type Response = super::ListQuotasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListQuotasRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::list_quotas(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListQuotasSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/Follow" => {
-                    #[allow(non_camel_case_types)]
-                    struct FollowSvc<T: Baton>(pub Arc<T>);
+                    struct HoldSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::ServerStreamingService<super::FollowRequest>
-                    for FollowSvc<T> {
-                        type Response = super::FollowResponse;
-                        type ResponseStream = T::FollowStream;
+                    > tonic::server::ServerStreamingService<super::HoldRequest>
+                    for HoldSvc<T> {
+                        type Response = super::HoldResponse;
+                        type ResponseStream = T::HoldStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::FollowRequest>,
+                            request: tonic::Request<super::HoldRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::follow(&inner, request).await
+                                <T as Baton>::hold(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -10792,7 +11101,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = FollowSvc(inner);
+                        let method = HoldSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10808,197 +11117,25 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/KeepHistory" => {
+                "/baton.v1.Baton/SetShardGroup" => {
                     #[allow(non_camel_case_types)]
-                    struct KeepHistorySvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::KeepHistoryRequest>
-                    for KeepHistorySvc<T> {
-                        type Response = super::KeepHistoryResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::KeepHistoryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::keep_history(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KeepHistorySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/History" => {
-                    #[allow(non_camel_case_types)]
-                    struct HistorySvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::HistoryRequest>
-                    for HistorySvc<T> {
-                        type Response = super::HistoryResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HistoryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::history(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HistorySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/GetOverview" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetOverviewSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::GetOverviewRequest>
-                    for GetOverviewSvc<T> {
-                        type Response = super::Overview;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetOverviewRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::get_overview(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetOverviewSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/ListLocks" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListLocksSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ListLocksRequest>
-                    for ListLocksSvc<T> {
-                        type Response = super::ListLocksResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListLocksRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::list_locks(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListLocksSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/DescribeLock" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeLockSvc<T: Baton>(pub Arc<T>);
+                    struct SetShardGroupSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::DescribeLockRequest>
-                    for DescribeLockSvc<T> {
-                        type Response = super::DescribeLockResponse;
+                    > tonic::server::UnaryService<super::SetShardGroupRequest>
+                    for SetShardGroupSvc<T> {
+                        type Response = super::SetShardGroupResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::DescribeLockRequest>,
+                            request: tonic::Request<super::SetShardGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::describe_lock(&inner, request).await
+                                <T as Baton>::set_shard_group(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11009,7 +11146,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = DescribeLockSvc(inner);
+                        let method = SetShardGroupSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11025,25 +11162,25 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/GetWaitGraph" => {
+                "/baton.v1.Baton/GetShardGroup" => {
                     #[allow(non_camel_case_types)]
-                    struct GetWaitGraphSvc<T: Baton>(pub Arc<T>);
+                    struct GetShardGroupSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::GetWaitGraphRequest>
-                    for GetWaitGraphSvc<T> {
-                        type Response = super::WaitGraph;
+                    > tonic::server::UnaryService<super::GetShardGroupRequest>
+                    for GetShardGroupSvc<T> {
+                        type Response = super::ShardGroupInfo;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::GetWaitGraphRequest>,
+                            request: tonic::Request<super::GetShardGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::get_wait_graph(&inner, request).await
+                                <T as Baton>::get_shard_group(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11054,7 +11191,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = GetWaitGraphSvc(inner);
+                        let method = GetShardGroupSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11070,25 +11207,25 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/ListSessions" => {
+                "/baton.v1.Baton/ListShardGroups" => {
                     #[allow(non_camel_case_types)]
-                    struct ListSessionsSvc<T: Baton>(pub Arc<T>);
+                    struct ListShardGroupsSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::ListSessionsRequest>
-                    for ListSessionsSvc<T> {
-                        type Response = super::ListSessionsResponse;
+                    > tonic::server::UnaryService<super::ListShardGroupsRequest>
+                    for ListShardGroupsSvc<T> {
+                        type Response = super::ListShardGroupsResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::ListSessionsRequest>,
+                            request: tonic::Request<super::ListShardGroupsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::list_sessions(&inner, request).await
+                                <T as Baton>::list_shard_groups(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11099,7 +11236,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = ListSessionsSvc(inner);
+                        let method = ListShardGroupsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11115,25 +11252,25 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/DescribeSession" => {
+                "/baton.v1.Baton/DeleteShardGroup" => {
                     #[allow(non_camel_case_types)]
-                    struct DescribeSessionSvc<T: Baton>(pub Arc<T>);
+                    struct DeleteShardGroupSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::DescribeSessionRequest>
-                    for DescribeSessionSvc<T> {
-                        type Response = super::SessionInfo;
+                    > tonic::server::UnaryService<super::DeleteShardGroupRequest>
+                    for DeleteShardGroupSvc<T> {
+                        type Response = super::DeleteShardGroupResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::DescribeSessionRequest>,
+                            request: tonic::Request<super::DeleteShardGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::describe_session(&inner, request).await
+                                <T as Baton>::delete_shard_group(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11144,7 +11281,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = DescribeSessionSvc(inner);
+                        let method = DeleteShardGroupSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11160,68 +11297,25 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/ListServices" => {
+                "/baton.v1.Baton/DrainShardWorker" => {
                     #[allow(non_camel_case_types)]
-                    struct ListServicesSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ListRequest>
-                    for ListServicesSvc<T> {
-                        type Response = super::ListServicesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::list_services(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServicesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/DescribeService" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeServiceSvc<T: Baton>(pub Arc<T>);
+                    struct DrainShardWorkerSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::DescribeServiceRequest>
-                    for DescribeServiceSvc<T> {
-                        type Response = super::DescribeServiceResponse;
+                    > tonic::server::UnaryService<super::DrainShardWorkerRequest>
+                    for DrainShardWorkerSvc<T> {
+                        type Response = super::DrainShardWorkerResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::DescribeServiceRequest>,
+                            request: tonic::Request<super::DrainShardWorkerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::describe_service(&inner, request).await
+                                <T as Baton>::drain_shard_worker(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11232,7 +11326,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = DescribeServiceSvc(inner);
+                        let method = DrainShardWorkerSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11248,25 +11342,68 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/DrainInstance" => {
+                "/baton.v1.Baton/SyncShards" => {
                     #[allow(non_camel_case_types)]
-                    struct DrainInstanceSvc<T: Baton>(pub Arc<T>);
+                    struct SyncShardsSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SyncShardsRequest>
+                    for SyncShardsSvc<T> {
+                        type Response = super::SyncShardsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SyncShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::sync_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SyncShardsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ReleaseShards" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseShardsSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::DrainInstanceRequest>
-                    for DrainInstanceSvc<T> {
-                        type Response = super::DrainInstanceResponse;
+                    > tonic::server::UnaryService<super::ReleaseShardsRequest>
+                    for ReleaseShardsSvc<T> {
+                        type Response = super::ReleaseShardsResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::DrainInstanceRequest>,
+                            request: tonic::Request<super::ReleaseShardsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::drain_instance(&inner, request).await
+                                <T as Baton>::release_shards(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11277,7 +11414,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = DrainInstanceSvc(inner);
+                        let method = ReleaseShardsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11293,68 +11430,25 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/ListGroups" => {
+                "/baton.v1.Baton/FindShardOwner" => {
                     #[allow(non_camel_case_types)]
-                    struct ListGroupsSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ListRequest>
-                    for ListGroupsSvc<T> {
-                        type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::list_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/DescribeGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeGroupSvc<T: Baton>(pub Arc<T>);
+                    struct FindShardOwnerSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::DescribeGroupRequest>
-                    for DescribeGroupSvc<T> {
-                        type Response = super::DescribeGroupResponse;
+                    > tonic::server::UnaryService<super::FindShardOwnerRequest>
+                    for FindShardOwnerSvc<T> {
+                        type Response = super::FindShardOwnerResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::DescribeGroupRequest>,
+                            request: tonic::Request<super::FindShardOwnerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::describe_group(&inner, request).await
+                                <T as Baton>::find_shard_owner(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11365,7 +11459,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = DescribeGroupSvc(inner);
+                        let method = FindShardOwnerSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11381,68 +11475,27 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
-                "/baton.v1.Baton/ListDoubleBarriers" => {
+                "/baton.v1.Baton/WatchShardOwners" => {
                     #[allow(non_camel_case_types)]
-                    struct ListDoubleBarriersSvc<T: Baton>(pub Arc<T>);
-                    impl<T: Baton> tonic::server::UnaryService<super::ListRequest>
-                    for ListDoubleBarriersSvc<T> {
-                        type Response = super::ListDoubleBarriersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::list_double_barriers(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListDoubleBarriersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/GetQueueActivity" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetQueueActivitySvc<T: Baton>(pub Arc<T>);
+                    struct WatchShardOwnersSvc<T: Baton>(pub Arc<T>);
                     impl<
                         T: Baton,
-                    > tonic::server::UnaryService<super::GetQueueActivityRequest>
-                    for GetQueueActivitySvc<T> {
-                        type Response = super::QueueActivity;
+                    > tonic::server::ServerStreamingService<
+                        super::WatchShardOwnersRequest,
+                    > for WatchShardOwnersSvc<T> {
+                        type Response = super::ShardOwnerChanges;
+                        type ResponseStream = T::WatchShardOwnersStream;
                         type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
+                            tonic::Response<Self::ResponseStream>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::GetQueueActivityRequest>,
+                            request: tonic::Request<super::WatchShardOwnersRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Baton>::get_queue_activity(&inner, request).await
+                                <T as Baton>::watch_shard_owners(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -11453,7 +11506,7 @@ pub mod baton_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = GetQueueActivitySvc(inner);
+                        let method = WatchShardOwnersSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11464,52 +11517,7 @@ pub mod baton_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/baton.v1.Baton/GetDiagnostics" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetDiagnosticsSvc<T: Baton>(pub Arc<T>);
-                    impl<
-                        T: Baton,
-                    > tonic::server::UnaryService<super::GetDiagnosticsRequest>
-                    for GetDiagnosticsSvc<T> {
-                        type Response = super::Diagnostics;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetDiagnosticsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Baton>::get_diagnostics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetDiagnosticsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
