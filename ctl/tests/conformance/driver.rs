@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 #[tonic::async_trait]
 pub trait Driver: Send + Sync {
     /// Acquires a resource in a new session, runs `work`, and ends the hold as `work` says. Waits at most `timeout`.
+    /// Only the driver `shared_session` reuses its session.
     ///
     /// Returns `retry` or `dead` for a failed job, and otherwise an empty string.
     async fn hold(
@@ -25,7 +26,7 @@ pub trait Driver: Send + Sync {
 /// A result in the format that the request documents. List items are joined by [`list`].
 pub type Reply = Result<String, Error>;
 
-/// Lease TTL. No lease expires or is renewed during a test, so a client learns of a loss only from its watch.
+/// Lease TTL. No lease expires or is renewed during a hold, so a client learns of a loss only from its watch.
 pub const TTL: Duration = Duration::from_secs(900);
 
 /// Label of a job queue worker.
@@ -157,6 +158,8 @@ pub enum Error {
 pub struct Grant {
     pub token: i64,
     pub key: String,
+    /// Revision in the response header of etcd's `Lock` or `Campaign`.
+    pub revision: i64,
     pub payload: String,
     pub attempt: u32,
     pub last_error: String,
@@ -224,6 +227,12 @@ pub fn queue_status(paused: Option<bool>) -> String {
         None => "unlisted",
     }
     .into()
+}
+
+/// Encodes a name for an interface that takes bytes. U+FFFD stands for a byte that is not valid UTF-8.
+pub fn name_bytes(name: &str) -> Vec<u8> {
+    let parts: Vec<_> = name.split('\u{fffd}').map(str::as_bytes).collect();
+    parts.join(&0xff)
 }
 
 pub fn text(bytes: &[u8]) -> String {

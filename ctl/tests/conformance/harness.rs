@@ -10,39 +10,53 @@ use tokio::sync::{OnceCell, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::conformance::driver::{Call, Driver, Ending, Error, Grant, Reply, Resource, Work, text};
-use crate::conformance::drivers::{cli::Cli, grpc::Grpc, rust::Library};
+use crate::conformance::drivers::{
+    cli::Cli, grpc::Grpc, lock_service::LockService, rust::Library, session::Sessions,
+};
 use crate::support::{LIMIT, baton, etcd};
 
-/// Runs a scenario. The mixed drivers send each operation through the next of three interfaces.
+/// The driver of each interface to Baton.
+const ON_BATON: &[&str] = &["rust", "grpc", "cli", "session", "lock_service"];
+/// The driver of each interface to etcd.
+const ON_ETCD: &[&str] = &["rust_etcd", "lock_service_etcd"];
+
+/// Creates the interfaces of a driver. The mixed drivers send each operation through the next of three interfaces.
+fn interfaces(driver: &str, url: &str) -> Vec<Arc<dyn Driver>> {
+    let mixed = |drivers: [&str; 3]| drivers.map(|it| interfaces(it, url)).concat();
+    vec![match driver {
+        "rust" | "rust_etcd" => Arc::new(Library::new(url)),
+        "grpc" => Arc::new(Grpc::new(url, false)),
+        "grpc_polling" => Arc::new(Grpc::new(url, true)),
+        "cli" => Arc::new(Cli(url.into())),
+        "session" => Arc::new(Sessions::new(url, false)),
+        "shared_session" => Arc::new(Sessions::new(url, true)),
+        "lock_service" => Arc::new(LockService::new(url, true)),
+        "lock_service_etcd" => Arc::new(LockService::new(url, false)),
+        "mixed_rust_first" => return mixed(["rust", "grpc", "cli"]),
+        "mixed_grpc_first" => return mixed(["grpc", "cli", "rust"]),
+        _ => panic!("unknown driver {driver}"),
+    }]
+}
+
+/// Runs a scenario.
 pub async fn run(driver: &'static str, scenario: impl AsyncFnOnce(Test)) {
     static BATON: OnceCell<Cluster> = OnceCell::const_new();
     static ETCD: OnceCell<Cluster> = OnceCell::const_new();
     static TESTS: AtomicUsize = AtomicUsize::new(0);
-    let (server, program) = match driver {
-        "rust_etcd" => (&ETCD, etcd()),
-        _ => (&BATON, baton()),
+    let (server, program) = match ON_ETCD.contains(&driver) {
+        true => (&ETCD, etcd()),
+        false => (&BATON, baton()),
     };
     let cluster = server.get_or_try_init(|| Cluster::start(&program, 1));
     let cluster = cluster.await.unwrap();
     cluster.report_logs();
     let url = cluster.members[0].url();
-    let rust: Arc<dyn Driver> = Arc::new(Library::new(&url));
-    let grpc: Arc<dyn Driver> = Arc::new(Grpc::new(&url, false));
-    let cli: Arc<dyn Driver> = Arc::new(Cli(url.clone()));
-    let drivers = match driver {
-        "rust" | "rust_etcd" => vec![rust],
-        "grpc" => vec![grpc],
-        "grpc_polling" => vec![Arc::new(Grpc::new(&url, true)) as _],
-        "cli" => vec![cli],
-        "mixed_rust_first" => vec![rust, grpc, cli],
-        "mixed_grpc_first" => vec![grpc, cli, rust],
-        _ => panic!("unknown driver {driver}"),
-    };
     let test = Test {
         name: format!("test{:04}", TESTS.fetch_add(1, Relaxed)),
         driver,
-        store: Client::new([url]).unwrap(),
-        drivers,
+        store: Client::new([&url]).unwrap(),
+        drivers: interfaces(driver, &url),
+        url,
         holds: Arc::default(),
         // A call and the hold that it concerns start on different interfaces.
         calls: Arc::new(1.into()),
@@ -59,6 +73,7 @@ pub struct Test {
     /// Direct access to the store, independent of the drivers.
     pub store: Client,
     drivers: Vec<Arc<dyn Driver>>,
+    url: String,
     holds: Arc<AtomicUsize>,
     calls: Arc<AtomicUsize>,
 }
@@ -69,6 +84,20 @@ impl Test {
         let mut other = self.clone();
         other.name = pattern.replace('*', &self.name);
         other
+    }
+
+    /// Returns a context with the same name for each interface to this test's server, including its own.
+    pub fn through_each_interface(&self) -> impl Iterator<Item = Self> {
+        let drivers = if ON_ETCD.contains(&self.driver) {
+            ON_ETCD
+        } else {
+            ON_BATON
+        };
+        drivers.iter().map(|&driver| Self {
+            driver,
+            drivers: interfaces(driver, &self.url),
+            ..self.clone()
+        })
     }
 
     fn next_driver(&self, turn: &AtomicUsize) -> Arc<dyn Driver> {
@@ -146,7 +175,8 @@ impl Test {
     }
 }
 
-pub async fn until_keys(store: &Client, prefix: &str, count: i64) {
+pub async fn until_keys(store: &Client, prefix: impl AsRef<[u8]>, count: i64) {
+    let prefix = prefix.as_ref();
     loop {
         let keys = store.get(Get::prefix(prefix).count_only()).await.unwrap();
         if keys.count == count {

@@ -7,12 +7,15 @@
 mod driver;
 mod harness;
 
-/// Defines scenarios and one test per scenario and driver. The first token is `all` or an explicit list of drivers, and
-/// `+ driver` adds one more. A comment says why a list leaves a driver out.
+/// Defines scenarios and one test per scenario and driver. The first token is `all` or an explicit list of drivers. After `all`,
+/// `- driver` excludes a driver and `+ driver` adds a variant of one. A comment says why a driver is left out.
 macro_rules! scenarios {
-    (all $(+ $extra:ident)?; $($scenarios:tt)*) => {
+    (all $(- $excluded:ident)* $(+ $extra:ident)*; $($scenarios:tt)*) => {
         scenarios! {
-            [rust, rust_etcd, grpc, cli, mixed_rust_first, mixed_grpc_first $(, $extra)?];
+            [
+                rust, rust_etcd, grpc, cli, session, lock_service, lock_service_etcd, mixed_rust_first, mixed_grpc_first
+                $(, $extra)* $(- $excluded)*
+            ];
             $($scenarios)*
         }
     };
@@ -20,13 +23,20 @@ macro_rules! scenarios {
         async fn $name($test: Test) $body
         scenarios!(@tests $name $drivers);
     )*};
-    (@tests $name:ident [$($driver:ident),*]) => {
+    (@tests $name:ident [$($driver:ident),* $(- $excluded:ident)*]) => {
         mod $name {
-            $(scenarios!(@test $name $driver);)*
+            macro_rules! test_unless_excluded {
+                $(($excluded) => {};)*
+                ($included:ident) => { scenarios!(@test $name $included); };
+            }
+            $(test_unless_excluded!($driver);)*
         }
     };
     (@test $name:ident rust_etcd) => {
         scenarios!(@test $name rust_etcd #[ignore = "needs etcd"]);
+    };
+    (@test $name:ident lock_service_etcd) => {
+        scenarios!(@test $name lock_service_etcd #[ignore = "needs etcd"]);
     };
     (@test $name:ident $driver:ident $(#[$tier:meta])?) => {
         #[tokio::test]
@@ -40,12 +50,15 @@ macro_rules! scenarios {
 mod drivers {
     pub mod cli;
     pub mod grpc;
+    pub mod lock_service;
     pub mod rust;
+    pub mod session;
 }
 
 mod scenarios {
     mod compatibility;
     mod discovery;
+    mod interface_pairs;
     mod job_queue;
     mod locks;
     mod queue_management;

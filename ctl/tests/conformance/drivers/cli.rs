@@ -1,5 +1,7 @@
 //! Driver for `batonctl`.
 
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ read code <&3; exit $code"#;
 impl Cli {
     /// Starts `batonctl` with the words of `line`, in which `*` stands for `name`, followed by `rest`.
     fn spawn(&self, line: &str, name: &str, rest: &[&str]) -> Child {
+        let argument = |word: &str| OsString::from_vec(name_bytes(&word.replace('*', name)));
         // The work's standard input is the job's payload, so the test's pipe moves to descriptor 3.
         Command::new("sh")
             .args(["-c", r#"exec "$@" 3<&0 </dev/null"#, "sh"])
@@ -29,7 +32,7 @@ impl Cli {
                 "--command-timeout=1m",
                 "--dial-timeout=1m",
             ])
-            .args(line.split(' ').map(|word| word.replace('*', name)))
+            .args(line.split(' ').map(argument))
             .args(rest)
             .env("BATONCTL_ENDPOINTS", &self.0)
             .stdin(Stdio::piped())

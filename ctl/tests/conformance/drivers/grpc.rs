@@ -13,7 +13,7 @@ use crate::conformance::driver::*;
 use crate::conformance::harness::until_keys;
 
 pub struct Grpc {
-    baton: BatonClient<Channel>,
+    pub baton: BatonClient<Channel>,
     store: Client,
     /// Claims jobs with the unary `TakeJobs` instead of a `Hold` stream.
     polling: bool,
@@ -43,7 +43,7 @@ impl From<Status> for Error {
     }
 }
 
-fn millis(duration: Duration) -> u32 {
+pub fn millis(duration: Duration) -> u32 {
     duration.as_millis().try_into().unwrap()
 }
 
@@ -52,6 +52,53 @@ fn payload(job: &pb::Job) -> String {
         Some(pb::job::Content::Text(text)) => text.clone(),
         other => panic!("the payload is not text: {other:?}"),
     }
+}
+
+/// Returns the `Hold` request for a resource, and the retry backoff of a job in milliseconds.
+pub fn hold_request(
+    name: &str,
+    resource: Resource,
+    timeout: Option<Duration>,
+) -> (pb::HoldRequest, Option<u64>) {
+    let (mut request, mut retry_ms) = (pb::HoldRequest::default(), None);
+    (request.ttl_ms, request.wait_ms) = (millis(TTL), timeout.map(millis));
+    let what = match resource {
+        Resource::Lock => What::Lock,
+        Resource::SharedLock => {
+            request.read = true;
+            What::Lock
+        }
+        Resource::LockWith(other) => {
+            request.also = vec![other];
+            What::Lock
+        }
+        Resource::Permits(permits, limit) => {
+            (request.permits, request.limit) = (permits, limit);
+            What::Semaphore
+        }
+        Resource::Leadership(value, priority) => {
+            (request.value, request.priority) = (value.into(), priority.map(u32::from));
+            What::Election
+        }
+        Resource::Job => What::Queue,
+        Resource::RetriedJob(attempts, backoff) => {
+            (request.attempts, retry_ms) = (attempts, Some(millis(backoff).into()));
+            request.value = LABEL.into();
+            What::Queue
+        }
+        Resource::Instance(address, zone) => {
+            let instance = request.instance.insert(pb::Instance::default());
+            instance.address = address.into();
+            instance.metadata.insert("zone".into(), zone.into());
+            What::Service
+        }
+        Resource::Member(member, value) => {
+            (request.member, request.value) = (member.into(), value.into());
+            What::Group
+        }
+    };
+    request.what = Some(what(name.into()));
+    (request, retry_ms)
 }
 
 /// Reads a `Hold` stream until it reports a grant or a loss.
@@ -95,7 +142,8 @@ impl Grpc {
         }
     }
 
-    async fn run_job(
+    /// Runs `work` for a claimed job, and reports the outcome. `retry` has the maximum number of attempts and the backoff.
+    pub async fn run_job(
         &self,
         name: &str,
         job: pb::Job,
@@ -108,6 +156,7 @@ impl Grpc {
             payload: payload(&job),
             attempt: job.attempt,
             last_error: job.last_error,
+            ..Grant::default()
         };
         let (queue, id, fencing_token) = (name.into(), job.id, job.fencing_token);
         Ok(match work.run(grant).await {
@@ -137,44 +186,7 @@ impl Driver for Grpc {
         timeout: Option<Duration>,
         work: Work,
     ) -> Reply {
-        let (mut request, mut retry_ms) = (pb::HoldRequest::default(), None);
-        (request.ttl_ms, request.wait_ms) = (millis(TTL), timeout.map(millis));
-        let what = match resource {
-            Resource::Lock => What::Lock,
-            Resource::SharedLock => {
-                request.read = true;
-                What::Lock
-            }
-            Resource::LockWith(other) => {
-                request.also = vec![other];
-                What::Lock
-            }
-            Resource::Permits(permits, limit) => {
-                (request.permits, request.limit) = (permits, limit);
-                What::Semaphore
-            }
-            Resource::Leadership(value, priority) => {
-                (request.value, request.priority) = (value.into(), priority.map(u32::from));
-                What::Election
-            }
-            Resource::Job => What::Queue,
-            Resource::RetriedJob(attempts, backoff) => {
-                (request.attempts, retry_ms) = (attempts, Some(millis(backoff).into()));
-                request.value = LABEL.into();
-                What::Queue
-            }
-            Resource::Instance(address, zone) => {
-                let instance = request.instance.insert(pb::Instance::default());
-                instance.address = address.into();
-                instance.metadata.insert("zone".into(), zone.into());
-                What::Service
-            }
-            Resource::Member(member, value) => {
-                (request.member, request.value) = (member.into(), value.into());
-                What::Group
-            }
-        };
-        request.what = Some(what(name.into()));
+        let (request, retry_ms) = hold_request(name, resource, timeout);
         let attempts = request.attempts;
         if self.polling {
             let (wait_ms, time_limit_ms) = (millis(timeout.unwrap_or(TTL)), millis(TTL));

@@ -75,6 +75,7 @@ async fn run_job(queue: recipes::Queue, timeout: Option<Duration>, work: Work) -
         payload: text(job.payload()),
         attempt: job.attempt(),
         last_error: job.last_error().unwrap_or_default().into(),
+        ..Grant::default()
     };
     match work.run(grant).await {
         Ending::Done => _ = job.ack().await?,

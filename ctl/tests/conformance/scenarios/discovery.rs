@@ -37,7 +37,8 @@ fn baton(t: &Test) -> BatonClient<Channel> {
 }
 
 scenarios! {
-    all;
+    // etcd's services have only locks and elections.
+    all - lock_service - lock_service_etcd;
 
     async fn a_nested_name_is_a_separate_service_or_group(t: Test) {
         let _instances = [
@@ -79,7 +80,7 @@ scenarios! {
 }
 
 scenarios! {
-    // A `Hold` call ends with its registration.
+    // A `Hold` call and a session's hold end with their registration, and etcd's services have none.
     [rust, rust_etcd, cli];
 
     async fn a_deleted_member_rejoins(t: Test) {
@@ -114,14 +115,19 @@ scenarios! {
 }
 
 scenarios! {
-    // The other interfaces register again, and their change streams are tested with them.
-    [grpc];
+    // The library and batonctl register again.
+    [grpc, session];
 
     async fn a_deleted_registration_is_reported_as_lost(t: Test) {
         let member = t.acquire(Member("ann", "1")).await;
         t.store.delete(t.named("*/ann").name).await.unwrap();
         assert!(matches!(member.error().await, Error::Other(reason) if reason.contains("removed")));
     }
+}
+
+scenarios! {
+    // The change streams of the other interfaces are tested with them.
+    [grpc];
 
     async fn an_instance_is_told_when_it_is_drained(t: Test) {
         let request = pb::HoldRequest {

@@ -31,7 +31,8 @@ async fn drain(t: &Test) -> Vec<String> {
 }
 
 scenarios! {
-    all + grpc_polling;
+    // etcd's services have only locks and elections.
+    all - lock_service - lock_service_etcd + grpc_polling;
 
     async fn jobs_are_delivered_by_priority_and_then_in_fifo_order(t: Test) {
         for (payload, priority) in [("b", None), ("d", Some(65535)), ("a", Some(2)), ("c", None)] {
@@ -174,8 +175,8 @@ scenarios! {
 }
 
 scenarios! {
-    // batonctl does not tell its command the attempt number or the last error.
-    [rust, rust_etcd, grpc, grpc_polling];
+    // batonctl does not tell its command the attempt number or the last error, and etcd's services have no jobs.
+    [rust, rust_etcd, grpc, grpc_polling, session];
 
     async fn failures_and_crashes_count_as_attempts_but_returns_do_not(t: Test) {
         let limited = || t.acquire(RetriedJob(3, Duration::from_millis(1)));

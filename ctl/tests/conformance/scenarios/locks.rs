@@ -2,29 +2,30 @@
 
 use std::time::Duration;
 
+use baton_client::Get;
 use baton_proto::v1::{
     self as pb, baton_client::BatonClient, hold_request::What, hold_response::Event,
 };
 use baton_recipes::Session;
 
-use crate::conformance::driver::{Call::*, Error, Resource, Resource::*, TTL, list};
+use crate::conformance::driver::{Call::*, Error, Resource, Resource::*, TTL, list, text};
 use crate::conformance::harness::Test;
 use crate::support::{LONG_TIMEOUT, background::Background};
 
-/// Checks that each waiter fails when its lease is revoked, although the holder does nothing.
-async fn revoke_waiters(t: &Test, held: Resource, waiters: &[Resource]) {
-    let holder = t.acquire(held.clone()).await;
-    for resource in waiters {
-        let waiter = t.enqueue(resource.clone()).await;
-        t.revoke(&waiter).await;
-        assert_eq!(waiter.outcome().await.err(), Some(Error::Revoked));
-    }
+/// Checks that a waiter fails when its lease is revoked, although the holder does nothing.
+async fn revoke_waiter(t: &Test, held: Resource, wanted: Resource) {
+    let (holder, waiter) = (t.acquire(held.clone()).await, t.enqueue(wanted).await);
+    t.revoke(&waiter).await;
+    let key = waiter.grant.key.clone();
+    assert_eq!(waiter.outcome().await.err(), Some(Error::Revoked));
+    t.until_keys(&key, 0).await;
+    t.until_keys(&holder.grant.key, 1).await;
     holder.finish().await;
     t.acquire(held).await.finish().await;
 }
 
 scenarios! {
-    all;
+    all + shared_session;
 
     async fn lock_waiters_acquire_in_fifo_order_with_increasing_tokens(t: Test) {
         let first = t.acquire(Lock).await;
@@ -41,12 +42,59 @@ scenarios! {
         assert_eq!(t.call(Tokens).await, "");
     }
 
-    async fn a_try_or_a_timeout_leaves_no_waiter(t: Test) {
-        let _holder = t.try_acquire(Lock).await.unwrap();
-        for timeout in [Duration::ZERO, Duration::from_millis(20)] {
-            assert_eq!(t.start(Lock, Some(timeout)).error().await, Error::NotAcquired);
+    async fn election_candidates_lead_in_fifo_order(t: Test) {
+        assert_eq!(t.call(Candidates).await, "");
+        let first = t.acquire(Leadership("a", None)).await;
+        let second = t.enqueue(Leadership("b", None)).await;
+        assert_eq!(t.call(Candidates).await, "a, b");
+        let term = first.finish().await.token;
+        let second = second.granted().await;
+        assert!(second.grant.token > term);
+        assert_eq!(t.call(Candidates).await, "b");
+    }
+
+    async fn a_timeout_leaves_no_waiter(t: Test) {
+        for resource in [Lock, Leadership("a", None)] {
+            let holder = t.acquire(resource.clone()).await;
+            assert_eq!(t.start(resource, Some(Duration::from_millis(20))).error().await, Error::NotAcquired);
             t.until_keys("*/", 1).await;
+            holder.finish().await;
         }
+    }
+
+    async fn a_holder_has_one_key_that_is_named_after_its_lease_and_created_at_its_token(t: Test) {
+        for (resource, value) in [(Lock, ""), (Leadership("a", None), "a")] {
+            let holder = t.acquire(resource).await;
+            let keys = t.store.get(Get::prefix(t.named("*/").name)).await.unwrap().kvs;
+            let [kv] = &keys[..] else { panic!("{keys:?}") };
+            assert_eq!(holder.grant.key, format!("{}/{:x}", t.name, kv.lease));
+            assert_eq!(text(&kv.key), holder.grant.key);
+            assert_eq!((kv.create_revision, &*text(&kv.value)), (holder.grant.token, value));
+            holder.finish().await;
+        }
+    }
+
+    async fn a_lock_waits_for_exactly_the_keys_under_its_prefix(t: Test) {
+        let key = |pattern| t.named(pattern).name;
+        for pattern in ["*", "*s/1", "*/deep/er"] {
+            t.store.put((key(pattern), "data")).await.unwrap();
+        }
+        let waiter = t.enqueue(Lock).await;
+        t.until_keys("*/", 2).await;
+        assert!(waiter.is_waiting());
+        t.store.delete(key("*/deep/er")).await.unwrap();
+        waiter.granted().await.finish().await;
+    }
+}
+
+scenarios! {
+    // etcd's services have no try, shared lock, multi-lock or semaphore, and do not report a loss or a stale token.
+    all - lock_service - lock_service_etcd + shared_session;
+
+    async fn a_try_leaves_no_waiter(t: Test) {
+        let _holder = t.try_acquire(Lock).await.unwrap();
+        assert!(t.is_unavailable(Lock).await);
+        t.until_keys("*/", 1).await;
     }
 
     async fn a_forced_release_notifies_the_holder_and_passes_the_lock_on(t: Test) {
@@ -61,30 +109,6 @@ scenarios! {
         let holder = t.acquire(Lock).await;
         assert_eq!(t.try_call(ForceRelease(stale)).await, Err(Error::NoSuchHold));
         assert_eq!(t.call(Tokens).await, holder.grant.token.to_string());
-    }
-
-    async fn a_revoked_holder_is_notified_and_the_next_waiter_acquires(t: Test) {
-        for resource in [Lock, Permits(1, 1), Leadership("a", None)] {
-            let (holder, waiter) = (t.acquire(resource.clone()).await, t.enqueue(resource).await);
-            t.revoke(&holder).await;
-            // The library notifies a holder promptly, and reports `Removed` if it cannot check the lease in time.
-            let error = holder.error().await;
-            assert!(error == Error::Revoked || (error == Error::Removed && t.driver != "grpc"), "{error:?}");
-            waiter.granted().await.finish().await;
-        }
-    }
-
-    async fn a_revoked_lock_waiter_fails_at_once(t: Test) {
-        revoke_waiters(&t, Lock, &[Lock, SharedLock]).await;
-    }
-
-    async fn a_revoked_semaphore_waiter_fails_at_once(t: Test) {
-        revoke_waiters(&t, Permits(1, 1), &[Permits(1, 1)]).await;
-    }
-
-    async fn a_revoked_candidate_fails_at_once(t: Test) {
-        let candidates = [Leadership("b", None), Leadership("c", Some(0))];
-        revoke_waiters(&t, Leadership("a", None), &candidates).await;
     }
 
     async fn readers_share_a_lock_and_do_not_overtake_a_writer(t: Test) {
@@ -179,17 +203,50 @@ scenarios! {
         t.call(SetLimit(1)).await;
         assert_eq!(waiter.error().await, Error::TooManyPermits);
     }
+}
 
-    async fn election_candidates_lead_in_fifo_order(t: Test) {
-        assert_eq!(t.call(Candidates).await, "");
-        let first = t.acquire(Leadership("a", None)).await;
-        let second = t.enqueue(Leadership("b", None)).await;
-        assert_eq!(t.call(Candidates).await, "a, b");
-        let term = first.finish().await.token;
-        let second = second.granted().await;
-        assert!(second.grant.token > term);
-        assert_eq!(t.call(Candidates).await, "b");
+scenarios! {
+    // etcd notices a waiter's revocation only when its predecessor leaves.
+    all - lock_service_etcd;
+
+    async fn a_revoked_lock_waiter_fails_at_once(t: Test) {
+        revoke_waiter(&t, Lock, Lock).await;
     }
+
+    async fn a_revoked_candidate_fails_at_once_and_never_leads(t: Test) {
+        revoke_waiter(&t, Leadership("a", None), Leadership("b", None)).await;
+        assert_eq!(t.call(Candidates).await, "");
+    }
+}
+
+scenarios! {
+    // etcd's services have no shared lock or semaphore, and do not report a loss.
+    all - lock_service - lock_service_etcd;
+
+    async fn a_revoked_holder_is_notified_and_the_next_waiter_acquires(t: Test) {
+        for resource in [Lock, Permits(1, 1), Leadership("a", None)] {
+            let (holder, waiter) = (t.acquire(resource.clone()).await, t.enqueue(resource).await);
+            t.revoke(&holder).await;
+            // The library notifies a holder promptly, and reports `Removed` if it cannot check the lease in time.
+            let error = holder.error().await;
+            let is_exact = matches!(t.driver, "grpc" | "session");
+            assert!(error == Error::Revoked || (error == Error::Removed && !is_exact), "{error:?}");
+            waiter.granted().await.finish().await;
+        }
+    }
+
+    async fn a_revoked_reader_fails_at_once(t: Test) {
+        revoke_waiter(&t, Lock, SharedLock).await;
+    }
+
+    async fn a_revoked_semaphore_waiter_fails_at_once(t: Test) {
+        revoke_waiter(&t, Permits(1, 1), Permits(1, 1)).await;
+    }
+}
+
+scenarios! {
+    // `Acquire` and `Campaign` take no priority.
+    all - session - lock_service - lock_service_etcd;
 
     async fn election_priority_orders_candidates_but_never_deposes_the_leader(t: Test) {
         let mut leader = t.acquire(Leadership("a", Some(9))).await;
@@ -206,10 +263,35 @@ scenarios! {
         leader.finish().await;
         t.until_keys("baton.recipes/candidates/*/", 0).await;
     }
+
+    async fn a_revoked_candidate_with_a_priority_fails_at_once(t: Test) {
+        revoke_waiter(&t, Leadership("a", None), Leadership("c", Some(0))).await;
+    }
+}
+
+scenarios! {
+    // The other interfaces notify the holder, as tested above, and have no response header.
+    [lock_service, lock_service_etcd];
+
+    async fn a_lock_passes_on_when_its_holder_is_revoked_or_unlocked_by_another_client(t: Test) {
+        let (first, second, third) = (t.acquire(Lock).await, t.enqueue(Lock).await, t.enqueue(Lock).await);
+        t.revoke(&first).await;
+        let second = second.granted().await;
+        t.call(ForceRelease(second.grant.token)).await;
+        third.granted().await.finish().await;
+    }
+
+    async fn an_uncontended_grant_has_its_token_as_the_header_revision(t: Test) {
+        for resource in [Lock, Leadership("a", None)] {
+            let grant = t.acquire(resource).await.finish().await;
+            assert_eq!(grant.revision, grant.token);
+        }
+    }
 }
 
 scenarios! {
     // Each interface reports a semaphore's stored limit in its own way, here and in the next two scenarios.
+    // `Acquire` does not report it.
     [rust, rust_etcd];
 
     async fn a_semaphore_handle_with_another_limit_returns_the_stored_limit(t: Test) {

@@ -47,7 +47,8 @@ async fn one_in_each_unclaimed_state(t: &Test) -> Vec<String> {
 }
 
 scenarios! {
-    all;
+    // etcd's services have only locks and elections.
+    all - lock_service - lock_service_etcd;
 
     async fn a_change_of_the_policy_keeps_the_other_settings(t: Test) {
         t.call(SetPolicy(Policy { attempts: Some(3), ..Policy::default() })).await;
@@ -209,8 +210,8 @@ scenarios! {
 }
 
 scenarios! {
-    // etcd has no leader task that deletes jobs.
-    [rust, grpc, cli];
+    // etcd has no leader task that deletes jobs, and its services have no jobs.
+    [rust, grpc, cli, session];
 
     async fn a_dead_job_is_deleted_after_the_retention(t: Test) {
         dead(&t, "a").await;

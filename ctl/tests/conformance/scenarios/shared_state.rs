@@ -29,7 +29,8 @@ async fn reset_while_following(cluster: &mut Cluster, mut next: impl AsyncFnMut(
 }
 
 scenarios! {
-    all;
+    // etcd's services have only locks and elections.
+    all - lock_service - lock_service_etcd;
 
     async fn a_counter_is_the_sum_of_its_additions(t: Test) {
         for (amount, sum) in [(0, "0"), (1, "1"), (10, "11"), (-4, "7"), (0, "7")] {
@@ -121,7 +122,7 @@ scenarios! {
 }
 
 scenarios! {
-    // A gRPC `Follow` stream ends with its connection, so it cannot outlive a reset.
+    // A gRPC `Follow` stream ends with its connection, so it cannot outlive a reset. Sessions and etcd's services have no follower.
     [rust, cli];
 
     async fn a_follower_reloads_after_a_reset_and_never_mixes_old_and_new_values(t: Test) {
