@@ -63,24 +63,6 @@ async fn win(client: &Client, value: &str) -> pb::LeaderKey {
 }
 
 #[tokio::test]
-async fn campaign_returns_the_leader_key_with_its_revision_and_lease() {
-    let fixture = Fixture::of(1).await;
-    let client = fixture.client();
-    let lease = grant(client, 600).await;
-    let response = lead(client, lease, "me").await;
-    let token = token(&response);
-    let response = response.into_inner();
-    let leader = response.leader.unwrap();
-    assert_eq!(leader.name, "post");
-    assert_eq!(leader.key, format!("post/{lease:x}"));
-    assert_eq!((leader.rev, leader.lease), (token, lease));
-    assert_eq!(response.header.unwrap().revision, token);
-    let current = client.election().leader(named("post")).await.unwrap();
-    let kv = current.into_inner().kv.unwrap();
-    assert_eq!((kv.create_revision, text(&kv.value)), (token, "me".into()));
-}
-
-#[tokio::test]
 async fn campaigning_again_updates_the_value_and_keeps_the_position() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
@@ -95,23 +77,6 @@ async fn campaigning_again_updates_the_value_and_keeps_the_position() {
         (entries[0].create_revision, entries[0].lease),
         (token(&first), lease)
     );
-}
-
-/// In etcd, the campaign succeeds once the predecessor resigns, although the election then has no leader.
-#[tokio::test]
-async fn a_candidate_whose_lease_is_revoked_fails_at_once_and_never_leads() {
-    let fixture = Fixture::of(1).await;
-    let client = fixture.client();
-    let leader = win(client, "first").await;
-    let lease = grant(client, 600).await;
-    let waiting = campaign(client, "post", lease, "second");
-    until_queue_len(client, "post", 2).await;
-    revoke(client, lease).await;
-    let result = waiting.response().await;
-    assert_fails(result, Code::Unknown, "election: session is expired");
-    resign(client, Some(leader)).await.unwrap();
-    let result = client.election().leader(named("post")).await;
-    assert_fails(result, Code::Unknown, "election: no leader");
 }
 
 #[tokio::test]

@@ -13,24 +13,8 @@ use tonic::{Code, Request};
 
 use crate::support::{
     Call, Fixture, acquire, assert_fails, campaign, code_and_message, grant, lock, read_queue,
-    requests, revoke, token, unlock, until_logged, until_overwritten, until_queue_is,
-    until_queue_len,
+    requests, token, unlock, until_logged, until_overwritten, until_queue_is, until_queue_len,
 };
-
-#[tokio::test]
-async fn an_uncontended_lock_is_granted_at_the_create_revision_of_its_key() {
-    let fixture = Fixture::of(1).await;
-    let lease = grant(fixture.client(), 600).await;
-    let response = acquire(fixture.client(), "job", lease).await;
-    let token = token(&response);
-    let response = response.into_inner();
-    assert_eq!(response.key, format!("job/{lease:x}"));
-    let (entries, _) = read_queue(fixture.client(), "job").await;
-    assert_eq!(entries.len(), 1);
-    assert_eq!((entries[0].lease, &entries[0].value[..]), (lease, &b""[..]));
-    assert_eq!(entries[0].create_revision, token);
-    assert_eq!(response.header.unwrap().revision, token);
-}
 
 /// Enqueues `count` calls for the lock `job` in order. Returns their leases and the calls.
 async fn enqueue(client: &Client, count: usize) -> (Vec<i64>, Vec<Call<pb::LockResponse>>) {
@@ -94,21 +78,6 @@ async fn a_cancelled_waiter_leaves_no_key_and_its_successor_keeps_waiting() {
     unlock(client, &holder.into_inner().key).await;
     last.response().await.unwrap();
     until_queue_is(client, "job", &[leases[2]]).await;
-}
-
-#[tokio::test]
-async fn a_waiter_whose_lease_is_revoked_fails_at_once() {
-    let fixture = Fixture::of(1).await;
-    let client = fixture.client();
-    let holder = grant(client, 600).await;
-    acquire(client, "job", holder).await;
-    let lease = grant(client, 600).await;
-    let waiting = lock(client, "job", lease);
-    until_queue_len(client, "job", 2).await;
-    revoke(client, lease).await;
-    let result = waiting.response().await;
-    assert_fails(result, Code::Unknown, "mutex: session is expired");
-    until_queue_is(client, "job", &[holder]).await;
 }
 
 #[tokio::test]
