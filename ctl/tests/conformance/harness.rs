@@ -42,13 +42,17 @@ fn interfaces(driver: &str, url: &str) -> Vec<Arc<dyn Driver>> {
 pub async fn run(driver: &'static str, scenario: impl AsyncFnOnce(Test)) {
     static BATON: OnceCell<Cluster> = OnceCell::const_new();
     static ETCD: OnceCell<Cluster> = OnceCell::const_new();
-    static TESTS: AtomicUsize = AtomicUsize::new(0);
     let (server, program) = match ON_ETCD.contains(&driver) {
         true => (&ETCD, etcd()),
         false => (&BATON, baton()),
     };
     let cluster = server.get_or_try_init(|| Cluster::start(&program, 1));
-    let cluster = cluster.await.unwrap();
+    run_on(cluster.await.unwrap(), driver, scenario).await;
+}
+
+/// Runs a scenario on the first member of `cluster`.
+pub async fn run_on(cluster: &Cluster, driver: &'static str, scenario: impl AsyncFnOnce(Test)) {
+    static TESTS: AtomicUsize = AtomicUsize::new(0);
     cluster.report_logs();
     let url = cluster.members[0].url();
     let test = Test {

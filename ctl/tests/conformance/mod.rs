@@ -5,6 +5,7 @@
 //! tested with that interface.
 
 mod driver;
+mod golden;
 mod harness;
 
 /// Defines scenarios and one test per scenario and driver. The first token is `all` or an explicit list of drivers. After `all`,
@@ -56,7 +57,7 @@ mod drivers {
 }
 
 mod scenarios {
-    mod compatibility;
+    pub mod compatibility;
     mod discovery;
     mod interface_pairs;
     mod job_queue;

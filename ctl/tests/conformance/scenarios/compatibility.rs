@@ -105,7 +105,7 @@ async fn hold_exclusively(t: &Test, resource: &Resource) -> Result<(), Error> {
 }
 
 /// Replaces each run of ten or more hexadecimal digits with `#`.
-fn mask_ids(line: &str) -> String {
+pub fn mask_ids(line: &str) -> String {
     let words = line.split_inclusive(|c: char| !c.is_ascii_hexdigit());
     let masked = words.map(
         |word| match word.trim_start_matches(|c: char| c.is_ascii_hexdigit()) {
