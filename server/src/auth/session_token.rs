@@ -10,7 +10,9 @@ pub struct PresentedToken {
     text: http::HeaderValue,
     /// Computed on first use, because most calls never need it.
     hash: OnceLock<Digest>,
-    /// The token was accepted only because a session is bound to it.
+    /// This member accepted the token only because a session is bound to it.
+    pub is_from_binding: bool,
+    /// The token has expired, and only its session may still use it.
     pub is_expired: bool,
 }
 
@@ -25,6 +27,7 @@ impl PresentedToken {
         Some(Self {
             text,
             hash: OnceLock::new(),
+            is_from_binding: false,
             is_expired: false,
         })
     }

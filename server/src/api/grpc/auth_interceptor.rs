@@ -138,6 +138,7 @@ impl Authenticator {
     fn user_of_session(&self, token: &mut PresentedToken, accepts_expired: bool) -> Option<String> {
         let hash = Bytes::copy_from_slice(token.hash());
         let (user, session_ttl) = self.core.lease_view().session_of_token(&hash)?;
+        token.is_from_binding = true;
         token.is_expired = match &self.auth.tokens {
             // The session is alive, so its token was used within the session's TTL, if only on another member.
             Tokens::Simple(tokens) => session_ttl > tokens.ttl(),

@@ -21,6 +21,15 @@ pub(crate) fn token_hash<T>(request: &Request<T>) -> Bytes {
     token.map_or_else(Bytes::new, |token| Bytes::copy_from_slice(token.hash()))
 }
 
+/// Like [`token_hash`], but empty for a token that only a binding keeps valid. A renewal with such a token may have been overtaken
+/// by one with a newer token, whose binding it must not replace.
+pub(crate) fn renewal_token_hash<T>(request: &Request<T>) -> Bytes {
+    match request.extensions().get::<PresentedToken>() {
+        Some(token) if token.is_from_binding => Bytes::new(),
+        _ => token_hash(request),
+    }
+}
+
 /// Rejects a call on a session that another user has opened, and an expired token of another session.
 pub(crate) fn authorize<T>(
     coordinator: &Coordinator,

@@ -30,7 +30,7 @@ pub(super) async fn renew(
     request: Request<pb::RenewSessionRequest>,
 ) -> Result<Response<pb::RenewSessionResponse>, RpcError> {
     binding::authorize(coordinator, &request, request.get_ref().session)?;
-    let token = binding::token_hash(&request);
+    let token = binding::renewal_token_hash(&request);
     let response = sessions::renew(coordinator, &caller, token, request.into_inner()).await?;
     Ok(Response::new(response))
 }
