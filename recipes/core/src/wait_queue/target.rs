@@ -1,4 +1,4 @@
-//! What a client asks to acquire, and the positions in wait queues that follow from it.
+//! The target of an acquisition, and the positions in wait queues that follow from it.
 
 use bytes::Bytes;
 
