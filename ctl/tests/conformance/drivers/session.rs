@@ -193,7 +193,9 @@ impl Session {
             value: hold.value.clone(),
             ..Default::default()
         });
-        let id = rand::random::<u64>().into();
+        static CLAIMS: AtomicU64 = AtomicU64::new(0);
+        let id = format!("{}-{}", self.id, CLAIMS.fetch_add(1, Relaxed));
+        let id = id.parse().unwrap();
         request.metadata_mut().insert("baton-request-id", id);
         let response = self.baton.clone().next_jobs(request).await;
         let mut jobs = response.map_err(|it| call_error(&it))?.into_inner().jobs;
