@@ -7,6 +7,7 @@ import type { Core, SignalOptions } from "./core.js";
 import { messageOf } from "./errors.js";
 import { detached } from "./hold.js";
 import * as validate from "./validate.js";
+import { Feed, type View } from "./view.js";
 import { int64 } from "./wire.js";
 
 const FOLLOW_PATH = "/v1/follow";
@@ -36,11 +37,10 @@ function toSnapshot(response: FollowResponse): ConfigSnapshot {
   return { values: Object.freeze(values), revision: int64(response.revision) };
 }
 
-/** Yields the snapshots that differ from the last one, dropping keepalives and the older state of a member that lags. */
+/** Yields the snapshots that differ from the last one, dropping keepalives. */
 async function* changes(responses: AsyncIterable<FollowResponse>, last?: ConfigSnapshot): AsyncGenerator<ConfigSnapshot, void> {
   for await (const response of responses) {
     const snapshot = toSnapshot(response);
-    if (last && snapshot.revision < last.revision) continue;
     if (!isDeepStrictEqual(snapshot.values, last?.values)) yield snapshot;
     last = snapshot;
   }
@@ -49,12 +49,15 @@ async function* changes(responses: AsyncIterable<FollowResponse>, last?: ConfigS
 /** The values under a prefix, kept up to date in the background. Keeps the last values during an outage. */
 export class LiveConfig implements ConfigSnapshot, AsyncDisposable {
   readonly #closed = new AbortController();
+  readonly #feed: Feed;
   #snapshot: ConfigSnapshot;
 
   /** @internal */
-  constructor(core: Core, prefix: string, first: ConfigSnapshot, options: LoadOptions) {
+  constructor(feed: Feed, first: ConfigSnapshot, options: LoadOptions) {
     this.#snapshot = first;
-    void this.#reload(core, prefix, options);
+    this.#feed = feed;
+    feed.markCurrent();
+    void this.#reload(options);
   }
 
   get values(): ConfigSnapshot["values"] {
@@ -63,6 +66,11 @@ export class LiveConfig implements ConfigSnapshot, AsyncDisposable {
 
   get revision(): bigint {
     return this.#snapshot.revision;
+  }
+
+  /** Whether the values are current. False while the stream is down, and after `close`. */
+  get isCurrent(): boolean {
+    return this.#feed.isCurrent;
   }
 
   /** Stops the updates. */
@@ -75,14 +83,14 @@ export class LiveConfig implements ConfigSnapshot, AsyncDisposable {
     return Promise.resolve();
   }
 
-  async #reload(core: Core, prefix: string, { onChange }: LoadOptions): Promise<void> {
+  async #reload({ onChange }: LoadOptions): Promise<void> {
+    const { core, what } = this.#feed;
     const signals = [this.#closed.signal, core.transport.closed];
-    const warn = (problem: string) => (error: unknown) =>
-      core.settings.warn(`configuration ${validate.show(prefix)}: ${problem}: ${messageOf(error)}`);
+    const warn = (problem: string) => (error: unknown) => core.settings.warn(`${what}: ${problem}: ${messageOf(error)}`);
     while (!isAborted(signals)) {
       try {
         const options = { signals, timeout: Infinity, isBackground: true };
-        for await (const snapshot of changes(core.transport.stream(FOLLOW_PATH, { prefix }, options), this.#snapshot)) {
+        for await (const snapshot of changes(this.#feed.responses(options), this.#snapshot)) {
           this.#snapshot = snapshot;
           await Promise.resolve(snapshot).then(onChange).catch(warn("onChange failed"));
         }
@@ -112,12 +120,15 @@ export class Config {
     const stream = this.#core.transport.stream<FollowResponse>(FOLLOW_PATH, { prefix: this.prefix });
     const first = (await stream.next()).value;
     await stream.return(undefined as never);
-    return detached(() => new LiveConfig(this.#core, this.prefix, toSnapshot(first), options));
+    return detached(() => new LiveConfig(this.#feed(), toSnapshot(first), options));
   }
 
-  /** Yields the values at once and after changes. May skip states, but never goes back. */
-  async *watch(options: SignalOptions = {}): AsyncGenerator<ConfigSnapshot, void> {
-    validate.options(options, { signal: validate.signal });
-    yield* changes(this.#core.watch(FOLLOW_PATH, { prefix: this.prefix }, options));
+  /** Yields the values at once and after changes. May skip states. Goes back only after a cluster reset or restore. */
+  watch(options: SignalOptions = {}): View<ConfigSnapshot> {
+    return this.#feed().view(options, changes);
+  }
+
+  #feed(): Feed {
+    return new Feed(this.#core, `configuration ${validate.show(this.prefix)}`, FOLLOW_PATH, { prefix: this.prefix });
   }
 }

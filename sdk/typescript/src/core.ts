@@ -59,16 +59,6 @@ export class Core {
     return currentTask.getStore() === task;
   }
 
-  /** Yields the responses of a stream until the client is closed. */
-  async *watch<T extends object>(path: string, body: object, options: SignalOptions): AsyncGenerator<T, void> {
-    this.transport.closed.throwIfAborted();
-    try {
-      yield* this.transport.stream<T>(path, body, { signals: [options.signal] });
-    } catch (error) {
-      if (error !== this.transport.closed.reason) throw error;
-    }
-  }
-
   close(): Promise<void> {
     this.#closed ??= this.#close();
     return this.#tasks.has(currentTask.getStore()) ? Promise.resolve() : this.#closed;

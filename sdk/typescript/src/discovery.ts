@@ -6,6 +6,7 @@ import type { Core, SignalOptions } from "./core.js";
 import { acquire, type Resource } from "./grant.js";
 import { Membership } from "./membership.js";
 import * as validate from "./validate.js";
+import { Feed, type View } from "./view.js";
 
 export type InstanceStatus = "READY" | "DRAINING" | "FAILING";
 
@@ -98,20 +99,11 @@ export class Service {
   }
 
   /** Yields all instances by ID, at once and after changes. */
-  async *watch(options: SignalOptions = {}): AsyncGenerator<Instance[], void> {
-    validate.options(options, { signal: validate.signal });
-    type Changes = { snapshot?: boolean; instances?: Partial<Instance>[]; removed?: string[] };
-    const known = new Map<string, Instance>();
-    let last: Instance[] | undefined;
-    for await (const changes of this.#core.watch<Changes>("/v1/service/changes", { service: this.name }, options)) {
-      if (!changes.snapshot && !changes.instances && !changes.removed) continue;
-      if (changes.snapshot) known.clear();
-      for (const id of changes.removed ?? []) known.delete(id);
-      for (const instance of changes.instances?.map(toInstance) ?? []) known.set(instance.id, instance);
-      const instances = [...known.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
-      if (!isDeepStrictEqual(instances, last)) yield [...instances];
-      last = instances;
-    }
+  watch(options: SignalOptions = {}): View<Instance[]> {
+    return new Feed(this.#core, `view of service ${validate.show(this.name)}`, "/v1/service/changes", { service: this.name }).view(
+      options,
+      instanceLists,
+    );
   }
 }
 
@@ -145,5 +137,21 @@ export class Group {
       group: this.name,
     });
     return members.map(({ member = "", value = "" }) => ({ member, value }));
+  }
+}
+
+type Changes = { snapshot?: boolean; instances?: Partial<Instance>[]; removed?: string[] };
+
+async function* instanceLists(responses: AsyncIterable<Changes>): AsyncGenerator<Instance[], void> {
+  const known = new Map<string, Instance>();
+  let last: Instance[] | undefined;
+  for await (const changes of responses) {
+    if (!changes.snapshot && !changes.instances && !changes.removed) continue;
+    if (changes.snapshot) known.clear();
+    for (const id of changes.removed ?? []) known.delete(id);
+    for (const instance of changes.instances?.map(toInstance) ?? []) known.set(instance.id, instance);
+    const instances = [...known.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+    if (!isDeepStrictEqual(instances, last)) yield [...instances];
+    last = instances;
   }
 }

@@ -5,6 +5,7 @@ import { acquire, type Grant, type Request } from "./grant.js";
 import { enclosing, Hold, runUnder } from "./hold.js";
 import { RETRY_PAUSE } from "./session.js";
 import * as validate from "./validate.js";
+import { Feed, type View } from "./view.js";
 import { int64, type Place } from "./wire.js";
 
 /** The leader of an election. */
@@ -74,20 +75,11 @@ export class Election {
     return toLeader(places?.find((place) => place.holds));
   }
 
-  /** Yields the leader, or null while there is none: at once and after changes. May skip leaders, but never goes back. */
-  async *observe(options: SignalOptions = {}): AsyncGenerator<Leader | null, void> {
-    validate.options(options, { signal: validate.signal });
-    let revision = 0n;
-    let last: Leader | null | undefined;
-    const body = { election: this.name };
-    for await (const response of this.#core.watch<{ leader?: Place; revision?: string }>("/v1/election/observe", body, options)) {
-      if (int64(response.revision) < revision) continue;
-      revision = int64(response.revision);
-      const leader = toLeader(response.leader);
-      if (last !== undefined && leader?.token === last?.token && leader?.value === last?.value) continue;
-      last = leader;
-      yield leader && { ...leader };
-    }
+  /** Yields the leader, or null while there is none: at once and after changes. May skip leaders. Goes back only after a cluster reset or restore. */
+  observe(options: SignalOptions = {}): View<Leader | null> {
+    return new Feed(this.#core, `observer of election ${validate.show(this.name)}`, "/v1/election/observe", {
+      election: this.name,
+    }).view(options, leaders);
   }
 
   #acquire(value: string, request: Request): Promise<Grant> {
@@ -127,4 +119,14 @@ export class Election {
 
 function toLeader(place: Place | undefined): Leader | null {
   return place ? { value: place.value ?? "", token: int64(place.fencing_token), label: place.label ?? "" } : null;
+}
+
+async function* leaders(responses: AsyncIterable<{ leader?: Place; revision?: string }>): AsyncGenerator<Leader | null, void> {
+  let last: Leader | null | undefined;
+  for await (const response of responses) {
+    const leader = toLeader(response.leader);
+    if (last !== undefined && leader?.token === last?.token && leader?.value === last?.value) continue;
+    last = leader;
+    yield leader && { ...leader };
+  }
 }

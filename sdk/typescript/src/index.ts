@@ -45,4 +45,5 @@ export type { Shard } from "./shard.js";
 export { shardOf } from "./shard-group.js";
 export type { ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo } from "./shard-group.js";
 export type { ShardHandler, ShardWorkerOptions } from "./shard-worker.js";
+export type { View } from "./view.js";
 export type { Handler, Worker, WorkerOptions } from "./worker.js";

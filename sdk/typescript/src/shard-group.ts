@@ -6,6 +6,7 @@ import type { Core, SignalOptions } from "./core.js";
 import { Invalid } from "./errors.js";
 import { ShardWorker, type ShardHandler, type ShardWorkerOptions } from "./shard-worker.js";
 import * as validate from "./validate.js";
+import { Feed, type View } from "./view.js";
 import { int64 } from "./wire.js";
 
 export interface ShardConfig {
@@ -166,19 +167,11 @@ export class ShardGroup {
   }
 
   /** Yields the owners, at once and after changes, for lookups without IO. */
-  async *watch(options: SignalOptions = {}): AsyncGenerator<ShardOwners, void> {
-    validate.options(options, { signal: validate.signal });
-    type Changes = { snapshot?: boolean; config?: ConfigMessage; removed?: string[]; owners?: OwnerMessage[] };
-    let last: ShardOwners | undefined;
-    for await (const changes of this.#core.watch<Changes>("/v1/shards/watch", { group: this.name }, options)) {
-      const base = changes.snapshot ? undefined : last;
-      const byShard = new Map(base?.byShard);
-      for (const shard of changes.removed ?? []) byShard.delete(shard);
-      for (const owner of changes.owners ?? []) byShard.set(owner.shard, toOwner(owner));
-      const owners = new ShardOwners((changes.config ?? base)?.count ?? 0, byShard);
-      if (!isDeepStrictEqual(owners, last)) yield owners;
-      last = owners;
-    }
+  watch(options: SignalOptions = {}): View<ShardOwners> {
+    return new Feed(this.#core, `view of shard group ${validate.show(this.name)}`, "/v1/shards/watch", { group: this.name }).view(
+      options,
+      ownerMaps,
+    );
   }
 
   async #find(target: object): Promise<ShardOwner | undefined> {
@@ -211,4 +204,19 @@ function toOwner({ shard, worker, address = "", fencing_token: token, state = "O
 function toWorker({ worker, session, shards = 0, draining = false }: WorkerMessage): ShardWorkerInfo {
   const { id, address = "", weight = 1 } = worker;
   return { id, address, weight, isMember: session !== undefined, shards, draining };
+}
+
+type Changes = { snapshot?: boolean; config?: ConfigMessage; removed?: string[]; owners?: OwnerMessage[] };
+
+async function* ownerMaps(responses: AsyncIterable<Changes>): AsyncGenerator<ShardOwners, void> {
+  let last: ShardOwners | undefined;
+  for await (const changes of responses) {
+    const base = changes.snapshot ? undefined : last;
+    const byShard = new Map(base?.byShard);
+    for (const shard of changes.removed ?? []) byShard.delete(shard);
+    for (const owner of changes.owners ?? []) byShard.set(owner.shard, toOwner(owner));
+    const owners = new ShardOwners((changes.config ?? base)?.count ?? 0, byShard);
+    if (!isDeepStrictEqual(owners, last)) yield owners;
+    last = owners;
+  }
 }

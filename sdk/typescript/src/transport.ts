@@ -45,6 +45,8 @@ export interface CallOptions {
 
 export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground"> {
   keepaliveInterval?: number;
+  /** Runs after each failed attempt, before the stream is reopened. */
+  onBreak?: (error: unknown) => void;
 }
 
 /** The state of one call across its attempts. */
@@ -219,6 +221,7 @@ export class Transport {
         }
       } catch (error) {
         attempt.exchange.close();
+        options.onBreak?.(error);
         if (isOpen) call = this.#start(path, body, { ...options, timeout: Infinity });
         await this.#recover(call, attempt, error);
         // Bounds the rate of reconnects if streams end right after their first response.
