@@ -247,7 +247,7 @@ export class Exchange {
 
   #fail(kind: Failure["kind"], message: string): void {
     this.#failure ??= new Failure(kind, this.#isConnected, message);
-    if (!this.#incoming?.readableEnded) this.#outgoing.destroy(this.#failure);
+    if (!this.#incoming?.readableEnded) this.#outgoing.destroy();
   }
 
   #classify(error: unknown): Refusal | Failure {
