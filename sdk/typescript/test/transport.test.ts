@@ -125,16 +125,16 @@ test("leaving an endpoint moves its streams to the next one", async (t) => {
   await assert.doesNotReject(waiting);
 });
 
-test("an observer drops duplicates and older revisions across reconnects", async (t) => {
+test("an observer drops duplicates, and accepts a lower revision after a reconnect", async (t) => {
   const line = (revision: number, value: string): string =>
     `${JSON.stringify({ result: { revision: String(revision), leader: { value, fencing_token: String(revision) } } })}\n`;
   const bodies = [line(5, "b") + line(5, "b"), line(3, "a") + line(7, "c")];
   const fake = await mock(t, (call) => call.reply(200, bodies.shift() ?? ""));
   const seen = [];
   for await (const leader of (await connect(t, { endpoints: fake.endpoint })).election("e").observe()) {
-    if (seen.push(leader?.value) === 2) break;
+    if (seen.push(leader?.value) === 3) break;
   }
-  assert.deepEqual(seen, ["b", "c"]);
+  assert.deepEqual(seen, ["b", "a", "c"]);
 });
 
 test("a stream is decoded across chunks that split a character", async (t) => {
