@@ -10,7 +10,10 @@ import time
 from concurrent.futures import Future
 from dataclasses import dataclass
 
+import baton
+
 PATIENCE = 60
+KINDS = ["lock", "semaphore", "leader", "job", "shard"]
 
 
 def eventually(condition):
@@ -34,6 +37,47 @@ def background(function, *arguments):
 
     threading.Thread(target=run, daemon=True).start()
     return future
+
+
+def run_under(client, kind, name, work):
+    """Calls `work` once with a hold, job or shard. Raises its exception, or else returns the SDK's `Lost`, if any."""
+    outcome, stop = Future(), Future()
+
+    def once(held):
+        if not outcome.done():
+            try:
+                outcome.set_result(work(held))
+            except BaseException as error:
+                outcome.set_exception(error)
+        if kind in ("job", "shard"):
+            stop.result(PATIENCE)()
+
+    lost = None
+    try:
+        if kind in ("job", "shard"):
+            if kind == "job":
+                client.queue(name).push("x")
+            worker = (
+                client.queue(name).worker(once, grace=0.5)
+                if kind == "job"
+                else client.shards(name, count=1).worker(once)
+            )
+            stop.set_result(worker.stop)
+            worker.wait()
+        elif kind == "leader":
+            client.election(name).run(once)
+        elif kind == "bare":
+            lock = client.lock(name)
+            lock.acquire()
+            once(lock.held)
+            lock.release()
+        else:
+            with client.lock(name) if kind == "lock" else client.semaphore(name, 1) as held:
+                once(held)
+    except baton.Lost as error:
+        lost = error
+    outcome.result(0)
+    return lost
 
 
 def connect(endpoint):

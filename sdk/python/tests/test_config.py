@@ -59,6 +59,12 @@ def test_bad_option_is_invalid(options):
         baton.Client(**options)
 
 
+@pytest.mark.parametrize("text", ["0", "0s"])
+def test_close_timeout_may_be_zero(monkeypatch, text):
+    monkeypatch.setenv("BATON_CLOSE_TIMEOUT", text)
+    assert load(None, {}).close_timeout == 0
+
+
 def test_misspelt_option_is_an_error():
     with pytest.raises(TypeError, match="'tll'"):
         baton.Client(tll=5)

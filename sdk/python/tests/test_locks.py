@@ -73,6 +73,7 @@ def test_open_block_of_a_pooled_thread_does_not_enclose_its_next_request(client,
     contextvars.copy_context().run(lock.__enter__)
     with pytest.raises(baton.Busy):
         contextvars.copy_context().run(lock.__enter__)
+    lock.__exit__(None, None, None)
 
 
 def test_nesting_is_detected_through_a_block_of_another_client(client, other, name):
@@ -218,7 +219,7 @@ def test_close_waits_for_the_leader_and_ends_waiting_candidates(baton_server, cl
     still_leading = []
     candidates = [background(client.election(name).run, lead) for _ in range(2)]
     await_line(baton_server, name, 2, "election")
-    eventually(lambda: client._inner._engine().running)
+    eventually(lambda: client._inner._engine()._work)
     client.close()
     assert still_leading == [True]
     assert [candidate.result(PATIENCE) for candidate in candidates] == [None, None]

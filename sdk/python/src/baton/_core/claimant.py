@@ -3,54 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextvars import ContextVar
-from dataclasses import dataclass
 
 from ..errors import Invalid, Lost
 from . import wire
 from .engine import EngineRef
 from .session import Entry
-from .timing import Signal
 from .wire import Json
-
-# The context, and not the thread, determines nesting: a web framework enters a block on a pooled thread, and then uses
-# that thread for other requests while the block is still open.
-_latest_block: ContextVar[Ticket | None] = ContextVar("baton_block", default=None)
+from .work import Work
 
 
-@dataclass(eq=False)
-class Ticket:
+class Ticket(Work):
     """One acquisition. The caller creates it first, so that it can undo the acquisition after an interrupt."""
 
-    # The thread or task.
-    owner: object
-    # Whether a `with` block ends the hold.
-    block: bool
-    # Whether close() signals the holder and waits for it.
-    candidate: bool = False
     entry: Entry | None = None
-    finished: Signal | None = None
-    # Whether the acquisition has succeeded and has not been given back.
-    is_open: bool = False
-    # The owner's block in which this one began.
-    outer: Ticket | None = None
+    # Whether close() ends the wait and signals the holder at once.
+    candidate = False
 
     @classmethod
-    def for_block(cls, owner: object, *, candidate: bool = False) -> Ticket:
-        """Returns the ticket of a block that begins in the caller's context."""
-        ticket = cls(owner, block=True, candidate=candidate, outer=_latest_block.get())
-        while ticket.outer and not (ticket.outer.is_open and ticket.outer.owner == owner):
-            ticket.outer = ticket.outer.outer
-        _latest_block.set(ticket)
+    def for_candidate(cls, owner: object) -> Ticket:
+        ticket = cls(owner, block=True)
+        ticket.candidate = True
         return ticket
 
-    def enclosing(self) -> Iterator[Entry]:
-        """Yields the holds of the open blocks around this one, innermost first."""
-        ticket = self.outer
-        while ticket:
-            if ticket.is_open and ticket.entry:
-                yield ticket.entry
-            ticket = ticket.outer
+    def parents(self) -> Iterator[Entry]:
+        """Yields the holds that cannot be released while this acquisition waits, innermost first."""
+        for work in reversed(self.outer if self.block else ()):
+            if isinstance(work, Ticket) and work.owner == self.owner and work.is_open and work.entry:
+                yield work.entry
+
+    def dismiss(self) -> None:
+        self.tenure.lose(Lost("the client is closing", "RELEASED"))
 
 
 class Claimant:
@@ -98,20 +80,13 @@ class Claimant:
             entry = own[1]
             entry.check()
         else:
-            parent = next(filter(engine.is_current, ticket.enclosing()), None)
-            stop = engine.stopping if ticket.candidate else engine.closed
+            parent = next(filter(engine.is_current, ticket.parents()), None)
+            stop = engine.closed if engine.is_inside_work(ticket) and not ticket.candidate else engine.stopping
             entry = await engine.acquire(self.body, timeout, stop, parent)
         ticket.entry = self._tickets[ticket] = entry
-        ticket.is_open = True
+        engine.begin(ticket, str(self), entry)
         if ticket.candidate:
-            ticket.finished = finished = Signal()
-            engine.running[finished] = ticket.owner
-
-            def dismiss() -> None:
-                entry.lose(Lost("the client is closing", "RELEASED"))
-
-            engine.stopping._subscribe(dismiss)
-            finished._subscribe(lambda: engine.stopping._unsubscribe(dismiss))
+            engine.stopping._subscribe(ticket.dismiss)
         return entry
 
     async def release_early(self, ticket: Ticket) -> Lost | None:
@@ -124,17 +99,19 @@ class Claimant:
         """Ends an acquisition and returns its loss, if any. Idempotent."""
         if self._tickets.pop(ticket, None) is None:
             return None
-        engine = self.engine()
-        ticket.is_open = False
-        try:
-            return await self._release(ticket)
-        finally:
-            if ticket.finished and engine.running.pop(ticket.finished, None):
-                ticket.finished._set()
+        ticket.is_open, ticket.outer = False, ()
+        error = await self._release(ticket)
+        if ticket.block and ticket.closing:
+            await self.engine().finish_close(ticket.owner)
+        return error
 
     async def _release(self, ticket: Ticket) -> Lost | None:
-        entry = ticket.entry
+        engine, entry = self.engine(), ticket.entry
         assert entry is not None
-        if not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items())):
-            await entry.session.release(entry)
+        try:
+            if not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items())):
+                await entry.session.release(entry)
+        finally:
+            engine.stopping._unsubscribe(ticket.dismiss)
+            engine.end(ticket)
         return entry.error()

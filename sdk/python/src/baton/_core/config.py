@@ -41,6 +41,8 @@ class Options(TypedDict, total=False):
     """Seconds for the first attempt to connect. Default: 1.5."""
     command_timeout: float | None
     """Seconds for which a call is retried. Default: 10."""
+    close_timeout: float | None
+    """Seconds for which `close` waits for running work. Default: 30."""
 
 
 @dataclass(frozen=True)
@@ -71,6 +73,7 @@ class Config:
     token: str = field(repr=False)
     dial_timeout: float
     command_timeout: float
+    close_timeout: float
 
 
 def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
@@ -98,6 +101,7 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
         token=token,
         dial_timeout=_duration(options, "dial_timeout", 1.5),
         command_timeout=_duration(options, "command_timeout", 10),
+        close_timeout=_duration(options, "close_timeout", 30, positive=False),
     )
 
 
@@ -112,7 +116,7 @@ def default_label() -> str:
 
 def _variable(option: str) -> tuple[str, str]:
     """Returns the name and value of the environment variable that sets an option. The value is empty if none does."""
-    for prefix in _PREFIXES[:1] if option in ("ttl", "label") else _PREFIXES:
+    for prefix in _PREFIXES[:1] if option in ("ttl", "label", "close_timeout") else _PREFIXES:
         name = prefix + option.upper()
         if os.environ.get(name):
             return name, os.environ[name]
@@ -140,16 +144,17 @@ def _flag(options: Options, option: str) -> bool | None:
     return _BOOLEANS.get(text.lower())
 
 
-def _duration(options: Options, option: str, default: float) -> float:
+def _duration(options: Options, option: str, default: float, *, positive: bool = True) -> float:
     value = options.get(option)
     if value is not None:
-        return wire.seconds(option, value, positive=True)  # type: ignore[arg-type]
+        return wire.seconds(option, value, positive=positive)  # type: ignore[arg-type]
     name, text = _variable(option)
     if not text:
         return default
     total = sum(float(number) * _UNITS[unit] for number, unit in re.findall(_DURATION_PART, text))
-    if not re.fullmatch(f"(?:{_DURATION_PART})+", text) or total <= 0:
-        raise Invalid(f"invalid {name} {text!r}: expected a positive duration with a unit, such as 2s or 1m30s")
+    if not re.fullmatch(f"0|(?:{_DURATION_PART})+", text) or (positive and total <= 0):
+        kind = "positive" if positive else "non-negative"
+        raise Invalid(f"invalid {name} {text!r}: expected a {kind} duration with a unit, such as 2s or 1m30s")
     return total
 
 

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import os
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from . import wire
 from .config import Config, default_label
-from .session import CLEANUP_TIMEOUT, Entry, Session
+from .session import CLEANUP_TIMEOUT, Entry, Session, Tenure
 from .timing import Interrupted, Signal, backoff, now, wait_any
 from .transport import Request, Transport, log, request_id
 from .wire import Json
+from .work import Work, open_blocks
 
 # A short timeout limits the time in the wait queue, but still allows one round trip with a failover.
 _MIN_JOIN_TIMEOUT = 3.5
+# A shutdown polls, because nothing announces the end of a thread.
+_SHUTDOWN_POLL = 0.02
 
 
 class Engine:
@@ -26,12 +30,16 @@ class Engine:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.transport = Transport(config)
-        # close() first stops workers and candidates, and then everything else.
+        # close() first stops workers, candidates and waiters, and after the running work everything else.
         self.stopping = Signal()
         self.closed = Signal()
         self.shut_down = Signal()
-        # The work that close() waits for: signals that fire at its end, each with its thread or task.
-        self.running: dict[Signal, object] = {}
+        # The running workers, each with the time that it may need to stop, even beyond the close timeout.
+        self.workers: dict[object, float] = {}
+        # The work that has begun and not ended, by owner.
+        self._work: dict[object, set[Work]] = {}
+        # Fires when close() gives up on running work. A handler among that work still delays `shut_down`.
+        self._abandoned = Signal()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._session: Session | None = None
         # Fires when the attempt in progress ends. All callers then resume at once, however many there are.
@@ -77,6 +85,35 @@ class Engine:
         """Returns whether an entry belongs to the current session, and is neither released nor lost."""
         return entry.session is self._session and not entry.ended and not entry.lost.is_set()
 
+    def begin(self, work: Work, name: str, tenure: Tenure) -> None:
+        work.name, work.tenure, work.is_open = name, tenure, True
+        self._work.setdefault(work.owner, set()).add(work)
+
+    def end(self, work: Work) -> None:
+        """Lets a shutdown proceed without the work. Idempotent."""
+        if self._has(work):
+            self._work[work.owner].remove(work)
+            if not self._work[work.owner]:
+                del self._work[work.owner]
+
+    def _has(self, work: Work) -> bool:
+        return work in self._work.get(work.owner, ())
+
+    @contextlib.contextmanager
+    def handling(self, worker: object, name: str, tenure: Tenure) -> Iterator[None]:
+        """Encloses the handler of a job or shard."""
+        work = Work(worker, block=True)
+        self.begin(work, name, tenure)
+        try:
+            yield
+        finally:
+            work.is_open = False
+            self.end(work)
+
+    def is_inside_work(self, work: Work) -> bool:
+        """Returns whether an acquisition belongs to other work of this client, and so is served during a shutdown."""
+        return work.owner in self._work or any(map(self._has, work.outer))
+
     async def session(self, deadline: float, *until: Signal) -> Session:
         """Returns the current session, and opens one if there is none."""
         self.ensure_open()
@@ -89,8 +126,10 @@ class Engine:
                 finally:
                     self._opening = None
                     opening._set()
-            if not await wait_any(deadline, self._opening):
+            if not await wait_any(deadline, self._opening, *until):
                 raise Unavailable(f"cannot open a session: {self.transport.describe_failures()}")
+            if any(signal.is_set() for signal in until):
+                raise Interrupted
         return self._session
 
     async def _open(self, deadline: float, *until: Signal) -> Session:
@@ -151,31 +190,59 @@ class Engine:
                 raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")
 
-    async def close(self, *callers: object) -> None:
-        """Shuts down. If the shutdown waits for the work of one of the callers, only begins it."""
+    async def close(self, caller: object) -> None:
+        """Shuts down. If the shutdown has to wait for a block that the caller is in, only begins it."""
         if self._shutdown is None:
             self.stopping._set()
             self._shutdown = asyncio.ensure_future(self._close())
             self._shutdown.add_done_callback(lambda _: self.shut_down._set())
-        if any(owner in callers for owner in self.running.values()):
+        own = [*self._work.get(caller, ()), *filter(self._has, open_blocks())]
+        for work in own:
+            work.closing = True
+        if any(work.block for work in own):
             self._close_deferred = True
             return
-        await self.shut_down.wait()
-        self._shutdown.result()
+        await wait_any(math.inf, self.shut_down, self._abandoned)
+        if self.shut_down.is_set():
+            self._shutdown.result()
 
-    async def finish_close(self, *callers: object) -> None:
+    async def finish_close(self, caller: object) -> None:
         """Waits for a shutdown that `close` could only begin, so that the process does not exit in the middle of it."""
         if self._close_deferred:
-            await self.close(*callers)
+            await self.close(caller)
+
+    def _running(self) -> list[Work]:
+        """Returns the work that a shutdown waits for, with the bare holds that such work may rely on."""
+        running: list[Work] = []
+        for owned in self._work.values():
+            busy = any(work.delays_shutdown() for work in owned)
+            running += (work for work in owned if busy or any(map(self._has, work.outer)))
+        return running
 
     async def _close(self) -> None:
-        for finished in list(self.running):
-            await finished.wait()
+        began = now()
+        while (running := self._running()) or self.workers:
+            deadline = began + max([self.config.close_timeout, *self.workers.values()])
+            if now() >= deadline:
+                break
+            await wait_any(min(deadline, now() + _SHUTDOWN_POLL))
         self.closed._set()
+        loss = Lost("the client was closed", "SESSION_EXPIRED")
+        if running:
+            names = ", ".join(sorted({work.name for work in running}))
+            log.warning("close() timed out, so the session is left to expire; still running: %s", names)
+        for work in running:
+            work.tenure.lose(loss)
         if self._session:
-            self._session.end(Lost("the client was closed", "SESSION_EXPIRED"))
-            await self._session.close(min(CLEANUP_TIMEOUT, self.config.command_timeout))
+            self._session.end(loss)
+            timeout = min(CLEANUP_TIMEOUT, self.config.command_timeout)
+            if running:
+                await self._session.release_except({work.tenure for work in running}, timeout)
+            else:
+                await self._session.close(timeout)
         self.transport.close()
+        if running:
+            self._abandoned._set()
         while self._tasks:
             for task in self._tasks:
                 task.cancel()

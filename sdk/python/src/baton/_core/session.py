@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 import os
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from typing import Any
 
 from ..errors import BatonError, Busy, Conflict, Lost
@@ -152,6 +152,16 @@ class Session:
             await self._transport.send(Request("/v1/session/close", body, deadline=now() + timeout, urgent=True))
         except BatonError as error:
             log.info("session %s was not closed and will expire: %s", self.id, error)
+
+    async def release_except(self, kept: Collection[Tenure], timeout: float) -> None:
+        """Releases the other holds and waiters of a session that is left to expire."""
+        rest = [entry for entry in (*self._entries.values(), *self._undelivered) if entry.sent and entry not in kept]
+
+        async def release(entry: Entry) -> None:
+            await self._send_release(entry, report=False)
+
+        if rest:
+            await asyncio.wait([self._spawn(release(entry)) for entry in rest], timeout=timeout)
 
     def add_entry(self) -> Entry:
         self._last_id += 1

@@ -43,16 +43,17 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent.
+        """Stops workers, candidates and waiters, waits for running work, and ends the session. Idempotent.
 
-        From a handler or the callback of `Election.run`, only begins the closing.
+        Work that outlasts `close_timeout` gets the loss signal, and its holds expire with the session. From inside a
+        block, callback or handler, only begins the shutdown, which finishes when that work ends.
         """
         owner, loop = threading.get_ident(), self._run.loop
 
         async def close() -> bool:
             shut_down = self._inner._engine().shut_down
             shut_down._subscribe(loop.stop)
-            await self._inner._close(owner)
+            await self._inner._engine().close(owner)
             return shut_down.is_set()
 
         if self._run.clean_up(close):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from .. import aio
 from .._core import wire
 from .._core.timing import uncancellable
-from ..aio._worker import BaseJob, WorkerOptions, finish_close
+from ..aio._worker import BaseJob, WorkerOptions
 from ..errors import Invalid, JobFailed
 from ..records import DeadJob, NewJob, Payload, Pushed, QueuePolicy, QueueStats
 from .runner import Runner, Signal, Threads
@@ -154,4 +154,4 @@ class Queue:
         """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
         with self.worker(handler, **options) as worker:
             worker.wait()
-        self._run(functools.partial(finish_close, self._inner._engine, threading.get_ident()))
+        self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))

@@ -14,7 +14,6 @@ from .._core import wire
 from .._core.claimant import Ticket
 from ..aio._election import win
 from ..aio._locks import hold_of
-from ..aio._worker import finish_close
 from ..errors import Busy, Invalid, Lost
 from ..records import Data, Leader
 from .recipes import View
@@ -91,7 +90,7 @@ class Lock:
         return repr(self._inner)
 
     def __enter__(self) -> Hold:
-        claimant, ticket = self._claimant, Ticket.for_block(threading.get_ident())
+        claimant, ticket = self._claimant, Ticket(threading.get_ident(), block=True)
         try:
             entry = self._run(lambda: claimant.take(ticket, claimant.timeout))
             return Hold(self._run, aio.Hold(claimant, ticket, entry))
@@ -117,7 +116,7 @@ class Lock:
         wait = self._claimant.timeout_for(blocking, timeout)
         if wait and wait > threading.TIMEOUT_MAX:
             raise OverflowError(f"invalid timeout {wait!r}: the maximum is threading.TIMEOUT_MAX")
-        ticket = Ticket(threading.get_ident(), block=False)
+        ticket = Ticket(threading.get_ident(), block=False, alive=self._run.loop.watch_thread())
         try:
             self._run(lambda: self._claimant.take(ticket, wait))
             return True
@@ -211,11 +210,11 @@ class Election:
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
         lock = self.campaign(value)
         while True:
-            ticket = Ticket.for_block(threading.get_ident(), candidate=True)
+            ticket = Ticket.for_candidate(threading.get_ident())
             try:
                 hold = self._run(functools.partial(win, lock._claimant, ticket))
                 if hold is None:
-                    self._run(functools.partial(finish_close, self._inner._engine, ticket.owner))
+                    self._run(functools.partial(self._inner._engine().finish_close, ticket.owner))
                     return None
                 result = lead(Hold(self._run, hold))
                 if not lock._undo(ticket):

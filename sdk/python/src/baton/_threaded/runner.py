@@ -13,6 +13,7 @@ import queue
 import selectors
 import sys
 import threading
+import weakref
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
@@ -110,6 +111,10 @@ class _Call(Generic[T]):
         raise error or Closed("the client is closed")
 
 
+class _Marker:
+    """A thread-local value, which is freed when its thread ends."""
+
+
 class _Loop:
     """The event loop thread of one client in one process."""
 
@@ -123,6 +128,17 @@ class _Loop:
         self._thread: threading.Thread | None = None
         self._calls: set[asyncio.Task[None]] = set()
         self._stop = timing.Signal()
+        self._local = threading.local()
+
+    def watch_thread(self) -> Callable[[], bool]:
+        """Returns a function that tells whether the calling thread still runs, even if `threading` did not start it."""
+        if threading.get_ident() == threading.main_thread().ident:
+            # Its thread-local values outlive it.
+            return threading.main_thread().is_alive
+        if not hasattr(self._local, "marker"):
+            self._local.marker = _Marker()
+        marker = weakref.ref(self._local.marker)
+        return lambda: marker() is not None
 
     def post(self, callback: Callable[[], object]) -> bool:
         """Schedules a callback, or returns False if the loop has stopped."""

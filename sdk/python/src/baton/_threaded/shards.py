@@ -15,7 +15,6 @@ from .. import aio
 from .._core import wire
 from .._core.timing import uncancellable
 from ..aio._shards import ShardConfig, encode_config
-from ..aio._worker import finish_close
 from ..errors import Invalid
 from ..records import Data
 from ..sharding import ShardGroupInfo, ShardOwner, ShardOwners
@@ -154,7 +153,7 @@ class ShardGroup:
         """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
         with self.worker(handler, worker_id=worker_id, address=address, weight=weight) as worker:
             worker.wait()
-        self._run(functools.partial(finish_close, self._inner._engine, threading.get_ident()))
+        self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))
 
     def configure(self, **config: Unpack[ShardConfig]) -> bool:
         """Creates the group or changes the given settings. Returns whether anything changed."""

@@ -19,7 +19,6 @@ from ._queue import Queue
 from ._services import Group, Service
 from ._shards import ShardConfig, ShardGroup
 from ._view import View
-from ._worker import calling_worker
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -46,14 +45,12 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Stops workers and candidates, waits for their work, and ends the session with all its holds. Idempotent.
+        """Stops workers, candidates and waiters, waits for running work, and ends the session. Idempotent.
 
-        From a handler or the callback of `Election.run`, only begins the closing.
+        Work that outlasts `close_timeout` gets the loss signal, and its holds expire with the session. From inside a
+        block, callback or handler, only begins the shutdown, which finishes when that work ends.
         """
-        await self._close(asyncio.current_task())
-
-    async def _close(self, owner: object) -> None:
-        await self._engine().close(owner, calling_worker())
+        await self._engine().close(asyncio.current_task())
 
     def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
         """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""

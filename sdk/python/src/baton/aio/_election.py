@@ -15,7 +15,6 @@ from ..errors import Closed, Lost, Unavailable
 from ..records import Leader
 from ._locks import Block, Hold, Lock
 from ._view import View
-from ._worker import finish_close
 
 T = TypeVar("T")
 
@@ -37,7 +36,7 @@ class Election:
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
         """
         claimant = self.campaign(value)._claimant
-        while hold := await win(claimant, Ticket.for_block(asyncio.current_task(), candidate=True)):
+        while hold := await win(claimant, Ticket.for_candidate(asyncio.current_task())):
             block = Block(hold)
             try:
                 try:
@@ -50,7 +49,7 @@ class Election:
             except Lost:
                 if not hold._entry.error():
                     raise
-        await finish_close(self._engine, asyncio.current_task())
+        await self._engine().finish_close(asyncio.current_task())
         return None
 
     async def leader(self) -> Leader | None:

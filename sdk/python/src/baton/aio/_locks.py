@@ -125,7 +125,7 @@ class Block:
             ours = ours and self._task.uncancel() <= self._earlier_requests
         elif ours:
             # Without a count of the requests, assume that a lost enclosing block has cancelled the task as well.
-            ours = not any(entry.lost.is_set() for entry in self._hold._ticket.enclosing())
+            ours = not any(entry.lost.is_set() for entry in self._hold._ticket.parents())
         error = await claimant.give_back(self._hold._ticket)
         if error and (raised is None or (ours and isinstance(raised, asyncio.CancelledError))):
             raise error from None
@@ -145,7 +145,7 @@ class Lock:
         return f"<{'locked' if self.locked() else 'unlocked'} {self._claimant} object at {id(self):#x}>"
 
     async def __aenter__(self) -> Hold:
-        ticket = Ticket.for_block(asyncio.current_task())
+        ticket = Ticket(asyncio.current_task(), block=True)
         hold = Hold(self._claimant, ticket, await self._claimant.take(ticket, self._claimant.timeout))
         self._blocks[ticket] = Block(hold)
         return hold
@@ -157,7 +157,8 @@ class Lock:
 
     async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
         """Acquires the lock, or returns False if it stays busy. A loss does not cancel the task: see `held`."""
-        ticket = Ticket(asyncio.current_task(), block=False)
+        task = asyncio.current_task()
+        ticket = Ticket(task, block=False, alive=lambda: task is not None and not task.done())
         try:
             await self._claimant.take(ticket, self._claimant.timeout_for(blocking, timeout))
         except Busy:

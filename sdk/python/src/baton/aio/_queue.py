@@ -12,7 +12,7 @@ from .._core.engine import EngineRef
 from .._core.wire import Json
 from ..errors import Invalid
 from ..records import DeadJob, NewJob, Payload, Pushed, QueuePolicy, QueueStats
-from ._worker import Job, Worker, WorkerOptions, finish_close
+from ._worker import Job, Worker, WorkerOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -94,7 +94,7 @@ class Queue:
         """Runs a worker until the client is closed. Cancelling the call stops the worker gracefully."""
         async with self.worker(handler, **options) as worker:
             await worker.wait()
-        await finish_close(self._engine, asyncio.current_task())
+        await self._engine().finish_close(asyncio.current_task())
 
 
 def _new_job(job: NewJob) -> Json:

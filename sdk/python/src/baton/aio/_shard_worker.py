@@ -19,7 +19,7 @@ from .._core.transport import log
 from ..errors import BatonError, Closed, Conflict, Handoff, Lost
 from ..records import Data
 from ._locks import Hold
-from ._worker import _handling, calling_worker
+from ._worker import is_handler_of
 
 _RESTART_DELAY_MIN = 0.5
 _RESTART_DELAY_MAX = 30.0
@@ -104,12 +104,12 @@ class ShardWorker:
         if engine.stopping.is_set():
             raise Closed("the client is closing")
         if not self._started:
-            for other in engine.running.values():
+            for other in engine.workers:
                 # Both would share the session, and therefore every ownership.
                 if isinstance(other, ShardWorker) and (other._group, other.id) == (self._group, self.id):
                     raise Conflict(f"the client already runs worker {self.id!r} in shard group {self._group!r}")
             self._started = True
-            engine.running[self._finished] = self
+            engine.workers[self] = 0
             engine.spawn(self._run())
         return self
 
@@ -119,7 +119,7 @@ class ShardWorker:
     async def stop(self) -> None:
         """Leaves the group and hands off every shard. If a handler calls this method, it only begins the stop."""
         self._stopping._set()
-        if self._finished in self._engine().running and calling_worker() is not self:
+        if self in self._engine().workers and not is_handler_of(self):
             await self._finished.wait()
 
     async def wait(self) -> None:
@@ -152,7 +152,7 @@ class ShardWorker:
                 # A copy, because the set can become empty before the wait starts.
                 await uncancellable(asyncio.wait(tuple(terms)))
             engine.stopping._unsubscribe(self._stopping._set)
-            del engine.running[self._finished]
+            del engine.workers[self]
             self._finished._set()
 
     async def _join(self) -> Entry | None:
@@ -224,13 +224,14 @@ class ShardWorker:
     async def _handle(self, ownership: Ownership) -> None:
         """Runs the handler, and backs off if it ended without being asked to."""
         shard, began = Shard(self._engine, ownership), now()
-        handler = asyncio.ensure_future(self._call(shard))
-        try:
-            await wait_any(math.inf, handler, ownership.lost)
-        finally:
-            if handler.cancel():
-                ownership.lose(Lost("the worker was cancelled", "RELEASED"))
-                await uncancellable(wait_any(math.inf, handler))
+        with self._engine().handling(self, f"shard {shard.id!r} of group {self._group!r}", ownership):
+            handler = asyncio.ensure_future(self._call(shard))
+            try:
+                await wait_any(math.inf, handler, ownership.lost)
+            finally:
+                if handler.cancel():
+                    ownership.lose(Lost("the worker was cancelled", "RELEASED"))
+                    await uncancellable(wait_any(math.inf, handler))
         raised = None if handler.cancelled() else handler.result()
         last_delay = self._restart_delays.pop(shard.id, 0)
         if loss := ownership.error():
@@ -246,7 +247,6 @@ class ShardWorker:
             await ownership.stopping.wait(delay * random.uniform(0.5, 1.0))
 
     async def _call(self, shard: Shard) -> Exception | None:
-        _handling.set((self, shard._ownership))
         try:
             await self._handler(shard)
         except Exception as raised:

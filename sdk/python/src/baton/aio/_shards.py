@@ -13,7 +13,6 @@ from ..errors import Invalid
 from ..sharding import ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo
 from ._shard_worker import Shard, ShardWorker
 from ._view import View
-from ._worker import finish_close
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -87,7 +86,7 @@ class ShardGroup:
         """Runs a worker until the client is closed. Cancellation stops the worker gracefully."""
         async with self.worker(handler, worker_id=worker_id, address=address, weight=weight) as worker:
             await worker.wait()
-        await finish_close(self._engine, asyncio.current_task())
+        await self._engine().finish_close(asyncio.current_task())
 
     async def _prepare(self) -> None:
         if self._initial:

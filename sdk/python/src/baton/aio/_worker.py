@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import json
 import math
 from collections.abc import Awaitable, Callable, Generator
@@ -16,25 +15,20 @@ from .._core.session import CLEANUP_TIMEOUT, Session, Tenure
 from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
 from .._core.transport import Request, log, request_id
 from .._core.wire import Json
+from .._core.work import open_blocks
 from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, Lost, Unsupported
 from ..records import Data
 
 _POLL_WAIT = 25
 _MAX_CLAIMS = 60
 _DEFAULT_ATTEMPTS = 25
-
-_handling: contextvars.ContextVar[tuple[object, Tenure] | None] = contextvars.ContextVar("baton_job", default=None)
-
-
-def calling_worker() -> object:
-    """Returns the worker whose handler is the caller. Waiting for that worker would deadlock."""
-    handling = _handling.get()
-    return handling[0] if handling and not handling[1].ended else None
+# Time for a handler to give up after the grace period, and for its job to be returned, before close() times out.
+_GIVE_UP_TIMEOUT = 1.0
 
 
-async def finish_close(engine: EngineRef, owner: object) -> None:
-    """Waits for a shutdown that a handler or a leader has begun, unless it waits for the calling thread or task."""
-    await engine().finish_close(owner, calling_worker())
+def is_handler_of(worker: object) -> bool:
+    """Returns whether the caller is a handler of the worker. Waiting for that worker would deadlock."""
+    return any(work.owner is worker for work in open_blocks())
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -137,7 +131,7 @@ class Worker:
             raise Closed("the client is closing")
         if not self._started:
             self._started = True
-            engine.running[self._finished] = self
+            engine.workers[self] = self._grace + _GIVE_UP_TIMEOUT
             engine.spawn(self._run())
         return self
 
@@ -151,7 +145,7 @@ class Worker:
         this method, it only begins the stop.
         """
         self._stopping._set()
-        if self._finished in self._engine().running and calling_worker() is not self:
+        if self in self._engine().workers and not is_handler_of(self):
             await self._finished.wait()
 
     async def wait(self) -> None:
@@ -176,7 +170,7 @@ class Worker:
                 await uncancellable(asyncio.wait(tuple(self._active)))
             grace.cancel()
             engine.stopping._unsubscribe(self._stopping._set)
-            del engine.running[self._finished]
+            del engine.workers[self]
             self._finished._set()
 
     async def _keep_grace(self) -> None:
@@ -259,7 +253,10 @@ class Worker:
     async def _process(self, job: Job) -> None:
         claim = job._claim
         try:
-            outcome = ("return", {}) if self._stopping.is_set() or claim.error() else await self._handle(job)
+            outcome: tuple[str, Json] | None = "return", {}
+            if not self._stopping.is_set() and not claim.error():
+                with self._engine().handling(self, f"job {job.id} of queue {self._queue!r}", claim):
+                    outcome = await self._handle(job)
             claim.end()
             if outcome:
                 await self._settle(claim.session, outcome[0], job.id, job.token, outcome[1])
@@ -297,7 +294,6 @@ class Worker:
         return "fail", self._failure(raised)
 
     async def _call(self, job: Job) -> BaseException | None:
-        _handling.set((self, job._claim))
         try:
             await self._handler(job)
         except Exception as raised:

@@ -1,0 +1,42 @@
+"""The application's work under a hold, job claim or shard ownership, and how such work nests."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+
+from .session import Tenure
+
+# The context, and not the thread, determines nesting: a web framework enters a block on a pooled thread, and then uses
+# that thread for other requests while the block is still open.
+_blocks: ContextVar[tuple[Work, ...]] = ContextVar("baton_blocks", default=())
+
+
+def open_blocks() -> tuple[Work, ...]:
+    """Returns the blocks, callbacks and handlers that the caller runs in, outermost first."""
+    return tuple(work for work in _blocks.get() if work.is_open)
+
+
+class Work:
+    """A block, callback or handler that begins in the caller's context, or the work under a bare hold."""
+
+    # Both are set when the work begins.
+    name: str
+    tenure: Tenure
+
+    def __init__(self, owner: object, *, block: bool, alive: Callable[[], bool] = lambda: True) -> None:
+        # The thread or task, or the worker of a handler.
+        self.owner = owner
+        # False for a bare hold, which encloses nothing.
+        self.block = block
+        # Returns whether the owner of a bare hold still runs.
+        self.alive = alive
+        self.outer = open_blocks()
+        self.is_open = False
+        # Whether the work has called close(), which therefore cannot wait for it.
+        self.closing = False
+        if block:
+            _blocks.set((*self.outer, self))
+
+    def delays_shutdown(self) -> bool:
+        return self.block or (not self.closing and self.alive())
