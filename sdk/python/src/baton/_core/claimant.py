@@ -32,7 +32,7 @@ class Ticket(Work):
                 yield work.entry
 
     def dismiss(self) -> None:
-        self.tenure.lose(Lost("the client is closing", "RELEASED"))
+        self.tenure.dismiss(Lost("the client is closing", "RELEASED"))
 
 
 class Claimant:
@@ -79,10 +79,11 @@ class Claimant:
         if own and not own[1].session.inherited and not own[1].ended:
             entry = own[1]
             entry.check()
+            ticket.enclosure().check()
         else:
             parent = next(filter(engine.is_current, ticket.parents()), None)
             stop = engine.closed if engine.is_inside_work(ticket) and not ticket.candidate else engine.stopping
-            entry = await engine.acquire(self.body, timeout, stop, parent)
+            entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure())
         ticket.entry = self._tickets[ticket] = entry
         engine.begin(ticket, str(self), entry)
         if ticket.candidate:

@@ -12,7 +12,7 @@ from typing import Any
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from . import wire
 from .config import Config, default_label
-from .session import CLEANUP_TIMEOUT, Entry, Session, Tenure
+from .session import CLEANUP_TIMEOUT, Enclosure, Entry, Session, Tenure
 from .timing import Interrupted, Signal, backoff, now, wait_any
 from .transport import Request, Transport, log, request_id
 from .wire import Json
@@ -142,18 +142,28 @@ class Engine:
             raise BatonError(f"the response to {request.path} describes no session: is the endpoint a Baton server?")
         return Session(self.transport, self.spawn, opened, sent[-1], self.config.command_timeout)
 
-    async def acquire(self, body: Json, timeout: float | None, stop: Signal, parent: Entry | None = None) -> Entry:
+    async def acquire(
+        self,
+        body: Json,
+        timeout: float | None,
+        stop: Signal,
+        parent: Entry | None = None,
+        enclosure: Enclosure | None = None,
+    ) -> Entry:
         """Returns a granted entry. On any other outcome, including cancellation, leaves nothing in the wait queue."""
         kind, name = next(iter(body.items()))
         expiry = math.inf if timeout is None else now() + timeout
         join_timeout = max(timeout or math.inf, _MIN_JOIN_TIMEOUT)
         deadline, latest = now() + min(self.config.command_timeout, join_timeout), now() + join_timeout
         queued, failures = False, 0
+        enclosure = enclosure or Enclosure(())
         while not stop.is_set():
+            enclosure.check()
             entry, keep = None, False
             try:
                 session = await self.session(deadline, stop)
                 entry = session.add_entry()
+                entry.depend_on(enclosure.tenures)
                 request = {**body, "no_wait": timeout == 0}
                 if parent and parent.session is session:
                     request["parent"] = str(parent.id)
@@ -177,6 +187,7 @@ class Engine:
                 if not (entry and entry.session.error()):
                     raise
             except Unavailable:
+                enclosure.check()
                 # The timeout can elapse while the request waits behind other calls of this client.
                 queued = queued or (now() >= latest and self.transport.is_serving())
                 if not queued:
@@ -186,6 +197,7 @@ class Engine:
             finally:
                 if entry and not keep:
                     await entry.session.release(entry, hurry=True)
+            enclosure.check()
             if queued and now() >= expiry and not stop.is_set():
                 raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")

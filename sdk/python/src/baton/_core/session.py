@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 import os
-from collections.abc import Callable, Collection, Coroutine
+from collections.abc import Callable, Collection, Coroutine, Iterable
 from typing import Any
 
 from ..errors import BatonError, Busy, Conflict, Lost
@@ -31,9 +31,24 @@ class Tenure:
         self.token = 0
         self.lost = Signal()
         self.ended = False
+        # Unlike `lost`, does not fire for a dismissal.
+        self.forfeited = Signal()
+        self._enclosure = Enclosure(())
         self._error: Lost | None = None
+        self._loss: Lost | None = None
+
+    def depend_on(self, tenures: Iterable[Tenure]) -> None:
+        self._enclosure = Enclosure(tenures)
+        self._enclosure.watch(self.lose)
 
     def lose(self, error: Lost) -> None:
+        self._loss = self._loss or error
+        self.dismiss(error)
+        if not self.session.inherited:
+            self.forfeited._set()
+
+    def dismiss(self, error: Lost) -> None:
+        """Tells the work to stop. The tenure is still held, so nested holds are unaffected."""
         if self._error is None:
             self._error = error
             if self.session.inherited:
@@ -41,9 +56,12 @@ class Tenure:
                 self.lost._callbacks.clear()
             self.lost._set()
 
+    def loss(self) -> Lost | None:
+        return self._loss or (None if self.ended else self.session.error() or self._enclosure.loss())
+
     def error(self) -> Lost | None:
-        """Returns a new exception for the loss, if there was one while the application relied on the tenure."""
-        error = self._error or (None if self.ended else self.session.error())
+        """Returns a new exception for a loss or dismissal that came while the application relied on the tenure."""
+        error = self._error or self.loss()
         return error and Lost(error.reason, error.code)
 
     def check(self) -> None:
@@ -54,9 +72,49 @@ class Tenure:
 
     def end(self) -> None:
         """Records that the application's work is over, so that a later loss does not count."""
-        if error := self.error():
+        if error := self.loss():
             self.lose(error)
         self.ended = True
+        self._enclosure.unwatch()
+
+
+class Enclosure:
+    """The tenures that a hold, candidate or worker depends on. They may belong to other clients."""
+
+    def __init__(self, tenures: Iterable[Tenure]) -> None:
+        # A forked child does not depend on its parent's holds.
+        self.tenures = [tenure for tenure in tenures if not tenure.session.inherited]
+        self._notify: Callable[[], None] = lambda: None
+
+    def loss(self) -> Lost | None:
+        for tenure in self.tenures:
+            if loss := tenure.loss():
+                return Lost(loss.reason, loss.code)
+        return None
+
+    def check(self) -> None:
+        if loss := self.loss():
+            raise loss
+
+    def watch(self, on_loss: Callable[[Lost], object]) -> None:
+        """Calls `on_loss` on the caller's event loop after a loss, until `unwatch`."""
+        loop = asyncio.get_running_loop()
+
+        def notify() -> None:
+            if asyncio.get_running_loop() is not loop:
+                with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                    loop.call_soon_threadsafe(notify)
+            elif loss := self.loss():
+                on_loss(loss)
+
+        self._notify = notify
+        for tenure in self.tenures:
+            tenure.forfeited._subscribe(notify)
+
+    def unwatch(self) -> None:
+        tenures, self.tenures = self.tenures, []
+        for tenure in tenures:
+            tenure.forfeited._unsubscribe(self._notify)
 
 
 class Entry(Tenure):

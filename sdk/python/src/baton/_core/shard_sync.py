@@ -35,8 +35,8 @@ class Ownership(Entry):
         self._deadline = deadline
         self._expired = False
 
-    def error(self) -> Lost | None:
-        if error := super().error():
+    def loss(self) -> Lost | None:
+        if error := super().loss():
             return error
         if not self.ended and now() >= self._deadline:
             # Stored, so that a later response cannot revive the ownership.

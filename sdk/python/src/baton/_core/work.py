@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextvars import ContextVar
 
-from .session import Tenure
+from .session import Enclosure, Tenure
 
 # The context, and not the thread, determines nesting: a web framework enters a block on a pooled thread, and then uses
 # that thread for other requests while the block is still open.
@@ -15,6 +15,10 @@ _blocks: ContextVar[tuple[Work, ...]] = ContextVar("baton_blocks", default=())
 def open_blocks() -> tuple[Work, ...]:
     """Returns the blocks, callbacks and handlers that the caller runs in, outermost first."""
     return tuple(work for work in _blocks.get() if work.is_open)
+
+
+def current_enclosure() -> Enclosure:
+    return Enclosure(work.tenure for work in open_blocks())
 
 
 class Work:
@@ -37,6 +41,9 @@ class Work:
         self.closing = False
         if block:
             _blocks.set((*self.outer, self))
+
+    def enclosure(self) -> Enclosure:
+        return Enclosure(work.tenure for work in self.outer if self.block)
 
     def delays_shutdown(self) -> bool:
         return self.block or (not self.closing and self.alive())

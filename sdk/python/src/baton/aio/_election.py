@@ -73,6 +73,7 @@ async def win(claimant: Claimant, ticket: Ticket) -> Hold | None:
         except Closed:
             break
         except (Lost, Unavailable) as error:
+            ticket.enclosure().check()
             log.warning("campaigning again in %s: %s", claimant, error)
             await wait_any(now() + backoff(failures), stopping)
             failures += 1

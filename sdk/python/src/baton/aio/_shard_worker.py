@@ -16,6 +16,7 @@ from .._core.session import Entry
 from .._core.shard_sync import Ownership, ShardSync, is_transient
 from .._core.timing import Signal, backoff, now, uncancellable, wait_any
 from .._core.transport import log
+from .._core.work import current_enclosure
 from ..errors import BatonError, Closed, Conflict, Handoff, Lost
 from ..records import Data
 from ._locks import Hold
@@ -110,6 +111,7 @@ class ShardWorker:
                     raise Conflict(f"the client already runs worker {self.id!r} in shard group {self._group!r}")
             self._started = True
             engine.workers[self] = 0
+            self._enclosure = current_enclosure()
             engine.spawn(self._run())
         return self
 
@@ -136,6 +138,7 @@ class ShardWorker:
     async def _run(self) -> None:
         engine = self._engine()
         engine.stopping._subscribe(self._stopping._set)
+        self._enclosure.watch(self._fail)
         terms: set[asyncio.Task[None]] = set()
         try:
             while entry := await self._join():
@@ -152,6 +155,7 @@ class ShardWorker:
                 # A copy, because the set can become empty before the wait starts.
                 await uncancellable(asyncio.wait(tuple(terms)))
             engine.stopping._unsubscribe(self._stopping._set)
+            self._enclosure.unwatch()
             del engine.workers[self]
             self._finished._set()
 
@@ -179,6 +183,7 @@ class ShardWorker:
         tasks: set[asyncio.Task[None]] = set()
 
         def start(ownership: Ownership) -> None:
+            ownership.depend_on(self._enclosure.tenures)
             task = engine.spawn(self._own(sync, ownership, self._latest.get(ownership.shard)))
             self._latest[ownership.shard] = task
             tasks.add(task)

@@ -15,7 +15,7 @@ from .._core.session import CLEANUP_TIMEOUT, Session, Tenure
 from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
 from .._core.transport import Request, log, request_id
 from .._core.wire import Json
-from .._core.work import open_blocks
+from .._core.work import current_enclosure, open_blocks
 from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, Lost, Unsupported
 from ..records import Data
 
@@ -132,6 +132,7 @@ class Worker:
         if not self._started:
             self._started = True
             engine.workers[self] = self._grace + _GIVE_UP_TIMEOUT
+            self._enclosure = current_enclosure()
             engine.spawn(self._run())
         return self
 
@@ -154,21 +155,27 @@ class Worker:
         if self._error:
             raise self._error
 
+    def _fail(self, error: Exception) -> None:
+        self._error = self._error or error
+        self._stopping._set()
+        self._report(error)
+
     async def _run(self) -> None:
         engine = self._engine()
         engine.stopping._subscribe(self._stopping._set)
+        self._enclosure.watch(self._fail)
         grace = engine.spawn(self._keep_grace())
         try:
             await self._claim_jobs()
         except Exception as error:
-            self._error = error
-            self._report(error)
+            self._fail(error)
         finally:
             self._stopping._set()
             if self._active:
                 # A copy, because the set can become empty before the wait starts.
                 await uncancellable(asyncio.wait(tuple(self._active)))
             grace.cancel()
+            self._enclosure.unwatch()
             engine.stopping._unsubscribe(self._stopping._set)
             del engine.workers[self]
             self._finished._set()
@@ -232,6 +239,7 @@ class Worker:
         self._policy = response.get("policy", {})
         for message in response.get("jobs", ()):
             claim = session.add_claim(self._queue, message["id"], int(message["fencing_token"]))
+            claim.depend_on(self._enclosure.tenures)
             task = engine.spawn(self._process(Job(message, claim)))
             self._active.add(task)
             task.add_done_callback(self._free_slot)
@@ -276,11 +284,14 @@ class Worker:
                 claim.lose(overdue)
         finally:
             if not handler.done():
-                claim.lose(claim.error() or dismissed)
+                claim.dismiss(claim.error() or dismissed)
                 handler.cancel()
                 await uncancellable(wait_any(math.inf, handler))
         raised = asyncio.CancelledError() if handler.cancelled() else handler.result()
         loss = claim.error()
+        if self._enclosure.loss() and not claim.session.error():
+            # The server still counts the job as claimed.
+            return "return", {}
         if loss and loss.code == "TIME_LIMIT":
             raised = loss
         elif loss and (loss.code != dismissed.code or claim.session.error()):

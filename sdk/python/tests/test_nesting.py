@@ -1,0 +1,32 @@
+"""The loss of an enclosing hold."""
+
+import pytest
+from support import KINDS, PATIENCE, await_line, background, expire_session, run_under
+
+import baton
+
+
+@pytest.mark.parametrize("inner", KINDS)
+@pytest.mark.parametrize("outer", KINDS)
+def test_loss_reaches_nested_work_of_another_client(baton_server, other, name, outer, inner):
+    client = baton_server.client()
+
+    def outer_work(_):
+        def inner_work(held):
+            client._run(lambda: client._inner._engine().write("/v1/session/close", {"session": session}))
+            assert held.lost.wait(PATIENCE)
+            with pytest.raises(baton.Lost):
+                held.check()
+
+        session = client._inner._engine()._session.id
+        assert run_under(other, inner, name + "-inner", inner_work)
+
+    run_under(client, outer, name, outer_work)
+    client.close()
+
+
+def test_nested_waiter_does_not_rejoin_with_a_new_session(baton_server, client, other, name):
+    other.lock(name + "2").acquire()
+    background(lambda: await_line(baton_server, name + "2", 2) and expire_session(baton_server, name))
+    with pytest.raises(baton.Lost), client.lock(name), client.lock(name + "2", timeout=PATIENCE):
+        pytest.fail("the nested block started")
