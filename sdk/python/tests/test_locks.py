@@ -211,6 +211,19 @@ def test_leader_campaigns_again_only_after_its_work_has_ended(baton_server, clie
     assert client.election(name).leader() is None
 
 
+def test_leader_campaigns_again_after_a_write_meets_an_outage(proxy, name):
+    def lead(held):
+        tokens.append(held.token)
+        if len(tokens) == 1:
+            held.put(name, "checkpoint")
+
+    tokens = []
+    proxy.rules["/v3/kv/txn"] = lambda request: None
+    with baton.Client(proxy.endpoint, command_timeout=1) as client:
+        client.election(name).run(lead)
+    assert tokens[0] < tokens[1]
+
+
 def test_close_waits_for_the_leader_and_ends_waiting_candidates(baton_server, client, name):
     def lead(held):
         assert held.lost.wait(PATIENCE)

@@ -12,9 +12,9 @@ from typing import TypeVar
 from .. import aio
 from .._core import wire
 from .._core.claimant import Ticket
-from ..aio._election import win
+from ..aio._election import recover, win
 from ..aio._locks import hold_of
-from ..errors import Busy, Invalid, Lost
+from ..errors import BatonError, Busy, Invalid, Lost
 from ..records import Data, Leader
 from .recipes import View
 from .runner import Runner, Signal
@@ -219,8 +219,8 @@ class Election:
                 result = lead(Hold(self._run, hold))
                 if not lock._undo(ticket):
                     return result
-            except Lost:
-                if not lock._undo(ticket):
+            except BatonError as error:
+                if not self._run(functools.partial(recover, lock._claimant, ticket, error)):
                     raise
             except BaseException:
                 lock._undo(ticket)

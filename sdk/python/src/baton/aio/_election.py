@@ -11,7 +11,7 @@ from .._core.engine import EngineRef
 from .._core.timing import backoff, now, wait_any
 from .._core.transport import log
 from .._core.wire import Json
-from ..errors import Closed, Lost, Unavailable
+from ..errors import BatonError, Closed, Lost, OutcomeUnknown, Unavailable
 from ..records import Leader
 from ._locks import Block, Hold, Lock
 from ._view import View
@@ -46,8 +46,8 @@ class Election:
                     raise
                 await block.leave(None)
                 return result
-            except Lost:
-                if not hold._entry.error():
+            except BatonError as error:
+                if not await recover(claimant, hold._ticket, error):
                     raise
         await self._engine().finish_close(asyncio.current_task())
         return None
@@ -78,6 +78,17 @@ async def win(claimant: Claimant, ticket: Ticket) -> Hold | None:
             await wait_any(now() + backoff(failures), stopping)
             failures += 1
     return None
+
+
+async def recover(claimant: Claimant, ticket: Ticket, error: BatonError) -> bool:
+    """Ends a term whose callback has failed. Returns whether the candidate campaigns again."""
+    lost = await claimant.give_back(ticket) or (ticket.entry and ticket.entry.error())
+    if not isinstance(error, (Unavailable, OutcomeUnknown)):
+        return bool(lost) and isinstance(error, Lost)
+    log.warning("campaigning again in %s: %s", claimant, error)
+    # The callback may fail again at once, for example on a call to another cluster.
+    await claimant.engine().stopping.wait(backoff(3))
+    return True
 
 
 def _leader(place: Json | None) -> Leader | None:
