@@ -183,3 +183,13 @@ def test_view_is_an_async_iterator(run, name):
         assert seen == [0, 1]
 
     run(test)
+
+
+def test_hold_acquired_through_wait_for_belongs_to_the_caller(run, name):
+    async def test(client):
+        lock = client.rlock(name)
+        await asyncio.wait_for(lock.acquire(), PATIENCE)
+        lock.held.check()
+        await lock.release()
+
+    run(test)

@@ -20,6 +20,7 @@ from typing import Generic, TypeVar
 from .._core import timing, wire
 from .._core.transport import log
 from ..errors import Closed
+from . import green
 
 T = TypeVar("T")
 
@@ -57,7 +58,8 @@ class Threads:
         self._name = name
         self._limit = limit
         self._threads: list[threading.Thread] = []
-        self._queue: queue.SimpleQueue[Callable[[], object] | None] = queue.SimpleQueue()
+        # eventlet does not patch SimpleQueue.
+        self._queue: queue.Queue[Callable[[], object] | None] = queue.Queue()
         self._idle = threading.Semaphore(0)
 
     def submit(self, work: Callable[[], object]) -> None:
@@ -146,10 +148,12 @@ class _Loop:
             if self.stopped:
                 return False
             if self._loop is None:
-                # Unlike epoll and kqueue, poll has no kernel state that a forked child would share.
-                if sys.platform == "win32":
+                if green.is_patched():
+                    self._loop = asyncio.SelectorEventLoop(green.selector())
+                elif sys.platform == "win32":
                     self._loop = asyncio.SelectorEventLoop()
                 else:
+                    # Unlike epoll and kqueue, poll has no kernel state that a forked child would share.
                     self._loop = asyncio.SelectorEventLoop(selectors.PollSelector())
             if not self._started:
                 # An interrupt here can cause a second start. Only the first thread to run serves the loop.
@@ -189,6 +193,8 @@ class _Loop:
             if self._thread:
                 return
             self._thread = threading.current_thread()
+        if green.is_patched():
+            green.isolate_loop()
         loop.run_until_complete(self._main())
         loop.close()
         self.callbacks.shut_down()
@@ -203,7 +209,7 @@ class Runner:
     """Runs coroutines for blocking callers. The thread starts on first use, and again in a forked child."""
 
     def __init__(self) -> None:
-        self._loops = {os.getpid(): _Loop()}
+        self._loops: dict[int, _Loop] = {}
 
     @property
     def loop(self) -> _Loop:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import base64
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Coroutine, Iterable, Mapping
 from types import TracebackType
+from typing import Any
 
 from .._core import wire
 from .._core.claimant import Claimant, Ticket
@@ -155,9 +156,12 @@ class Lock:
     ) -> None:
         await self._blocks.pop(self._claimant.pick(asyncio.current_task(), block=True)).leave(raised)
 
-    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
+    def acquire(self, blocking: bool = True, timeout: float | None = None) -> Coroutine[Any, Any, bool]:
         """Acquires the lock, or returns False if it stays busy. A loss does not cancel the task: see `held`."""
-        task = asyncio.current_task()
+        return self._acquire(calling_task(), blocking, timeout)
+
+    async def _acquire(self, caller: asyncio.Task[Any] | None, blocking: bool, timeout: float | None) -> bool:
+        task = caller or asyncio.current_task()
         ticket = Ticket(task, block=False, alive=lambda: task is not None and not task.done())
         try:
             await self._claimant.take(ticket, self._claimant.timeout_for(blocking, timeout))
@@ -165,9 +169,12 @@ class Lock:
             return False
         return True
 
-    async def release(self) -> None:
+    def release(self) -> Coroutine[Any, Any, None]:
         """Undoes an `acquire`, and then raises `Lost` if the hold had been lost."""
-        if error := await self._claimant.give_back(self._claimant.pick(asyncio.current_task(), block=False)):
+        return self._release(calling_task())
+
+    async def _release(self, caller: object) -> None:
+        if error := await self._claimant.give_back(self._claimant.pick(caller or asyncio.current_task(), block=False)):
             raise error
 
     def locked(self) -> bool:
@@ -195,6 +202,11 @@ class ReadWriteLock:
     def __init__(self, engine: EngineRef, name: str, timeout: float | None, value: str) -> None:
         self.read = Lock(Claimant(engine, {"lock": name, "value": value, "read": True}, timeout))
         self.write = Lock(Claimant(engine, {"lock": name, "value": value}, timeout))
+
+
+def calling_task() -> asyncio.Task[Any] | None:
+    """Returns the task that creates a coroutine, which `shield` and Python 3.11's `wait_for` run in another task."""
+    return asyncio.current_task() if asyncio._get_running_loop() else None
 
 
 def hold_of(claimant: Claimant, owner: object) -> Hold:
