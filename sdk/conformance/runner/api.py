@@ -95,6 +95,9 @@ class Api:
     async def _connect(self, member: int) -> _Connection:
         return await asyncio.open_connection(HOST, self._ports[member], ssl=self._context)
 
+    def log_out(self) -> None:
+        self.credentials, self._token = None, ""
+
     def disconnect(self) -> None:
         """Closes the idle connections."""
         for connections in self._idle:

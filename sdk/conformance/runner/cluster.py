@@ -117,16 +117,23 @@ class Cluster:
             return self.wall_clock.environment()
         return {} if self._options.clock_rate == 1 else at_rate(self._options.clock_rate)
 
-    async def control(self, call: str, members: int | str) -> None:
+    async def control(self, call: str, members: int | str | None) -> None:
         """Makes a call of `docs/dev-cluster.md`, such as `pause`, for one member or for a group such as `followers`."""
         name = f"m{members}" if isinstance(members, int) else members
         try:
             async with asyncio.timeout(_CONTROL_TIMEOUT):
-                response = await post(f"{self._control_url}/{call}", {"members": [name]})
+                response = await post(f"{self._control_url}/{call}", {"members": [name]} if name else {})
         except BROKEN as error:
-            raise Failure(f"cannot {call} {name}: {error!r}") from None
-        expect("error" not in response, f"cannot {call} {name}: {response.get('error')}")
+            raise Failure(f"cannot {call} {name or 'the cluster'}: {error!r}") from None
+        expect("error" not in response, f"cannot {call} {name or 'the cluster'}: {response.get('error')}")
         self.api.disconnect()
+
+    async def reset(self) -> None:
+        """Deletes all data, and creates the users again."""
+        await self.control("reset", None)
+        self.api.log_out()
+        if self._password:
+            await self._enable_authentication(self._password)
 
     async def aclose(self) -> None:
         """Kills the members and removes their data. Their log stays."""

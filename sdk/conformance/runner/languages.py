@@ -16,6 +16,8 @@ class Language:
     forks: bool = False
     event_loop: bool = False
     grpc: bool = False
+    #: The loss signal cancels or interrupts the work's own task or thread, so a nested call may end with that instead of Lost.
+    interrupts: bool = False
     #: The client starts with a random endpoint instead of the first.
     starts_anywhere: bool = False
     #: The runtime reads the clock through the C library, where libfaketime intercepts it.
@@ -24,10 +26,10 @@ class Language:
 
 LANGUAGES = (
     Language("python", SDK / "python/driver/run", dynamic=True, forks=True),
-    Language("asyncio", SDK / "python/driver/run", ("--asyncio",), dynamic=True, forks=True, event_loop=True),
+    Language("asyncio", SDK / "python/driver/run", ("--asyncio",), dynamic=True, forks=True, event_loop=True, interrupts=True),
     Language("go", SDK / "go/driver/run", libc_clock=False),
     Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
-    Language("java", SDK / "java/driver/run"),
+    Language("java", SDK / "java/driver/run", interrupts=True),
     Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, starts_anywhere=True),
 )
 

@@ -20,8 +20,9 @@ class _Link:
 class Proxy:
     """Forwards bytes to `target`. With `certificates` it terminates TLS, so that it can tell responses from handshakes."""
 
-    def __init__(self, target: int, certificates: Certificates | None = None) -> None:
-        self.port = free_port()
+    def __init__(self, target: int, certificates: Certificates | None = None, *, host: str = HOST, port: int = 0) -> None:
+        self.host = host
+        self.port = port or free_port()
         #: When the first connection was accepted.
         self.first_accepted: float | None = None
         #: Whether `swallow_response` has taken effect.
@@ -41,7 +42,7 @@ class Proxy:
     def _bind(self) -> socket.socket:
         bound = socket.socket(proto=socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only if the protocol is explicit.
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        bound.bind((HOST, self.port))
+        bound.bind((self.host, self.port))
         return bound
 
     async def listen(self) -> None:

@@ -3,7 +3,7 @@
 import ssl
 from pathlib import Path
 
-from .system import HOST, execute
+from .system import HOST, HOST_NAME, execute
 
 
 class Certificates:
@@ -25,7 +25,7 @@ class Certificates:
                 name,
                 *("-CA", self.ca, "-CAkey", self.ca.with_suffix(".key")),
                 *("-addext", "basicConstraints=CA:FALSE"),
-                *("-addext", f"subjectAltName=DNS:localhost,IP:{HOST}"),
+                *("-addext", f"subjectAltName=DNS:localhost,DNS:{HOST_NAME},IP:{HOST}"),
                 *("-addext", f"extendedKeyUsage={usage}"),
             )
 

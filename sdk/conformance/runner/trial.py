@@ -127,13 +127,17 @@ class Trial:
         self.cleanup.close()
         (self.directory / "timeline.log").write_text("\n".join(self.timeline) + "\n")
 
-    async def spawn(self, *, ttl: int = LONG_TTL, via: Sequence[int] = (), env: Mapping[str, str] = {}) -> Driver:
+    async def spawn(
+        self, *, ttl: int = LONG_TTL, via: Sequence[int] = (), env: Mapping[str, str] = {}, wrapper: Sequence[str] = ()
+    ) -> Driver:
         """Starts a driver that connects to the ports `via`, or to all members, and has not used its client yet."""
         self._drivers += 1
         name = f"{self.language.name}-{self._drivers}"
         settings = self.cluster.client_settings(via or self.cluster.ports, "BATON")
         settings |= {"BATON_TTL": f"{ttl}s", "BATON_COMMAND_TIMEOUT": f"{PATIENCE / 2:.0f}s", **env}
-        process = Process([self.language.program, *self.language.arguments], self.directory / f"{name}.log", settings, piped=True)
+        process = Process(
+            [*wrapper, self.language.program, *self.language.arguments], self.directory / f"{name}.log", settings, piped=True
+        )
         self.cleanup.callback(process.close)
         driver = Driver(name, process, self.spans, self.log)
         self.background(driver.read_events())

@@ -1,8 +1,22 @@
-"""The 28 scenarios. Importing a module registers its cases."""
+"""The scenarios. Importing a module registers its cases."""
 
 from ..case import CASES
-from . import connecting, elections, jobs, locks, loss, outages, process, shards, time_skew
+from . import connecting, elections, jobs, locks, loss, nesting, outages, process, recovery, shards, shutdown, time_skew
 
-__all__ = ["ALL_CASES", "connecting", "elections", "jobs", "locks", "loss", "outages", "process", "shards", "time_skew"]
+__all__ = [
+    "ALL_CASES",
+    "connecting",
+    "elections",
+    "jobs",
+    "locks",
+    "loss",
+    "nesting",
+    "outages",
+    "process",
+    "recovery",
+    "shards",
+    "shutdown",
+    "time_skew",
+]
 
 ALL_CASES = sorted(CASES, key=lambda case: case.scenario)

@@ -1,0 +1,103 @@
+"""Scenarios 31 to 33: recovery from an outage, a cluster reset and a hung address."""
+
+import asyncio
+import base64
+from functools import partial
+
+from ..case import case
+from ..cluster import DATA_PREFIX, ClusterOptions
+from ..proxy import Proxy
+from ..system import HOST, HOST_NAME, free_port
+from ..trial import LONG_TTL, Trial
+from ..waiting import expect
+
+_COMMAND_TIMEOUT = 5
+_IMPATIENT = {"BATON_COMMAND_TIMEOUT": f"{_COMMAND_TIMEOUT}s"}
+
+
+async def _write_during_outage(t: Trial, *, expires: bool) -> None:
+    driver, proxy = await t.proxied(ttl=t.ttl if expires else LONG_TTL, env=_IMPATIENT)
+    candidate = driver.send("lead", name=t.name("election"), value="driver")
+    first = await candidate.started()
+    proxy.cut_off()
+    await first.send("put", key=DATA_PREFIX + t.name("key"), value="outage").ends_with("Unavailable", "OutcomeUnknown", "Lost")
+    if expires:
+        await first.signalled()
+    if not first.ended:
+        await first.finish("rethrow").ends_with(None)
+    # The release or the next campaign times out too.
+    await asyncio.sleep(_COMMAND_TIMEOUT + 1)
+    proxy.reset()
+    second = await candidate.started(2)
+    await second.expect_safe("after the outage")
+    second.finish("fail")
+    await candidate.ends_with("Failed")
+
+
+@case(31, seconds=12)
+async def write_in_short_outage(t: Trial) -> None:
+    """A leader whose write fails in an outage shorter than the TTL campaigns again. Its own exception ends the candidate."""
+    await _write_during_outage(t, expires=False)
+
+
+@case(31, seconds=18)
+async def write_in_long_outage(t: Trial) -> None:
+    """A leader whose write fails in an outage longer than the TTL campaigns again. Its own exception ends the candidate."""
+    await _write_during_outage(t, expires=True)
+
+
+@case(32, seconds=15, cluster=ClusterOptions())
+async def cluster_reset(t: Trial) -> None:
+    """A config view and a leader observer reload after a cluster reset, whether the new revision is lower or higher."""
+    name, prefix = t.name("election"), f"{DATA_PREFIX}{t.name('config')}/"
+    driver, proxy = await t.proxied()
+    config, observer = driver.send("config", prefix=prefix), driver.send("observe", name=name)
+
+    async def put(key: str, value: str) -> None:
+        fields = {"key": key, "value": value}
+        await t.api.call("/v3/kv/put", {field: base64.b64encode(text.encode()).decode() for field, text in fields.items()})
+
+    async def publish(state: str, padding: int) -> None:
+        await put(prefix + state, "1")
+        session = (await t.api.call("/v1/session/open", {"ttl_ms": LONG_TTL * 1000}))["session"]
+        await t.api.call("/v1/session/acquire", {"session": session, "id": 1, "election": name, "value": state})
+        for _ in range(padding):
+            await put(f"{DATA_PREFIX}padding", "")
+        await t.together("reconnect", partial(asyncio.sleep, 0))
+        proxy.reset()
+        await observer.wait(f"the leader {state!r}", lambda: any(e.fields.get("value") == state for e in observer.events("leader")))
+        await config.wait(
+            f"only the key {state!r}", lambda: any(e.fields["values"] == {state: "1"} for e in config.events("config"))
+        )
+
+    await publish("old", 50)
+    for state, padding in (("lower", 0), ("higher", 100)):
+        proxy.cut_off()
+        await t.together("reset the cluster", t.cluster.reset)
+        await publish(state, padding)
+
+
+@case(33, seconds=15)
+async def address_hangs(t: Trial) -> None:
+    """If one address of a name accepts connections but hangs, the client moves to another and keeps its hold."""
+    port = free_port()
+    # The certificate does not cover these addresses, so TLS must verify the name.
+    proxies = [Proxy(target, host=f"127.0.0.{2 + member}", port=port) for member, target in enumerate(t.cluster.ports)]
+    for proxy in proxies:
+        t.cleanup.callback(proxy.close)
+        await proxy.listen()
+    hosts = t.directory / "hosts"
+    hosts.write_text(f"{HOST} localhost\n" + "".join(f"{proxy.host} {HOST_NAME}\n" for proxy in proxies))
+    private = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+    env = {"BATON_ENDPOINTS": t.cluster.urls([port]).replace(HOST, HOST_NAME), "RESOLV_MULTI": "on"}
+    async with t.group.cpus.reserve():
+        driver = await t.spawn(ttl=t.ttl, env=env, wrapper=private)
+        work = await driver.hold(t.name("lock"))
+    first = min(proxies, key=lambda proxy: proxy.first_accepted or float("inf"))
+    expect(first.first_accepted, "the client used none of the name's addresses")
+    t.log(f"{first.host} hangs")
+    first.cut_off()
+    await asyncio.sleep(t.ttl)
+    await work.expect_safe("one TTL after an address had begun to hang")
+    await (await driver.hold(t.name("lock", "free"))).leave()
+    await work.leave()
