@@ -21,7 +21,7 @@ type Config struct {
 func (c *Client) Config(ctx context.Context, prefix string) iter.Seq2[Config, error] {
 	return func(yield func(Config, error) bool) {
 		last := Config{Revision: -1}
-		for config, err := range stream[Config](ctx, c.t, "/v1/follow", object{"prefix": prefix}, keepaliveInterval) {
+		for config, err := range stream[Config](ctx, c.t, request{path: "/v1/follow", body: object{"prefix": prefix}}, keepaliveInterval) {
 			if err != nil {
 				yield(Config{}, err)
 				return

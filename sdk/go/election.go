@@ -95,7 +95,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		var last Leader
 		revision := int64(-1)
-		for update, err := range stream[electionUpdate](ctx, e.c.t, "/v1/election/observe", object{"election": e.name}, keepaliveInterval) {
+		for update, err := range stream[electionUpdate](ctx, e.c.t, request{path: "/v1/election/observe", body: object{"election": e.name}}, keepaliveInterval) {
 			if err != nil {
 				yield(nil, err)
 				return

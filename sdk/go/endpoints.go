@@ -49,6 +49,9 @@ type route struct {
 	index  int
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// unproven ends once the endpoint has served a call in this period, or with the period.
+	unproven context.Context
+	prove    context.CancelFunc
 }
 
 // endpoints stays on one endpoint until it fails, and then moves to the next.
@@ -132,12 +135,30 @@ func parseEndpoint(text string, secure bool) (string, error) {
 func (e *endpoints) moveTo(index int) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	e.route = &route{endpoint: e.all[index], index: index, ctx: ctx, cancel: cancel}
+	e.route.unproven, e.route.prove = context.WithCancel(ctx)
 }
 
 func (e *endpoints) current() *route {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.route
+}
+
+// awaitServing waits until the current endpoint has served a call, the timeout passes, or ctx ends.
+func (e *endpoints) awaitServing(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		r := e.current()
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.unproven.Done():
+		}
+		if r.ctx.Err() == nil {
+			return
+		}
+	}
 }
 
 // fail moves to the next endpoint, unless another call has already left r. It reports whether it moved.
@@ -161,6 +182,9 @@ func (e *endpoints) record(r *route, failure error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r.failure = failure
+	if failure == nil {
+		r.prove()
+	}
 }
 
 // describe names each endpoint with its last failure.

@@ -102,7 +102,7 @@ type serviceChanges struct {
 func (s *Service) Watch(ctx context.Context) iter.Seq2[[]Instance, error] {
 	return func(yield func([]Instance, error) bool) {
 		var known map[string]Instance
-		for changes, err := range stream[serviceChanges](ctx, s.c.t, "/v1/service/changes", object{"service": s.name}, keepaliveInterval) {
+		for changes, err := range stream[serviceChanges](ctx, s.c.t, request{path: "/v1/service/changes", body: object{"service": s.name}}, keepaliveInterval) {
 			if err != nil {
 				yield(nil, err)
 				return

@@ -11,6 +11,10 @@ import (
 // closeTimeout limits CloseSession. If the call fails, the session expires instead.
 const closeTimeout = 5 * time.Second
 
+// watchDeferral limits how long the session's stream waits for a renewal after a failover. If all clients of a failed member
+// reopened their streams at once, the TLS handshakes would make their renewals time out.
+const watchDeferral = 3 * time.Second
+
 // session is a lease that the client renews, with the holds and claims that depend on it.
 type session struct {
 	t          *transport
@@ -233,9 +237,10 @@ type sessionUpdate struct {
 }
 
 func (s *session) watch() {
-	body, keepalive := object{"session": s.id}, min(s.ttl/3, keepaliveInterval)
+	keepalive := min(s.ttl/3, keepaliveInterval)
+	req := request{path: "/v1/session/watch", body: object{"session": s.id}, deferral: watchDeferral, persistent: true}
 	s.keepTrying("baton: cannot watch the session", func() error {
-		for update, err := range stream[sessionUpdate](s.ctx, s.t, "/v1/session/watch", body, keepalive) {
+		for update, err := range stream[sessionUpdate](s.ctx, s.t, req, keepalive) {
 			if err != nil {
 				s.endIfExpired(err)
 				return err

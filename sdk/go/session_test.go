@@ -25,6 +25,20 @@ func TestAHoldOutlastsItsTTLAndBrokenConnections(t *testing.T) {
 	ok(t, h.Put(ctx, "k", nil))
 }
 
+func TestAfterAFailoverTheStreamFollowsARenewal(t *testing.T) {
+	ctx, s := start(t)
+	first, second := newProxy(t, s), newProxy(t, s)
+	renewals := make(chan int, 1)
+	second.once("/v1/session/watch", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		renewals <- second.count("/v1/session/renew")
+		forward.ServeHTTP(w, r)
+	})
+	must(newClient(t, baton.Options{Endpoints: []string{first.URL, second.URL}, TTL: shortTTL}).Lock(ctx, "a"))(t)
+	first.set("/v1/session/watch", badGateway)
+	first.CloseClientConnections()
+	equal(t, receive(t, renewals) > 0, true)
+}
+
 func TestACutOffHolderIsToldBeforeTheSuccessorAcquires(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)

@@ -93,7 +93,7 @@ type shardOwnerChanges struct {
 func (g *ShardGroup) Watch(ctx context.Context) iter.Seq2[ShardOwners, error] {
 	return func(yield func(ShardOwners, error) bool) {
 		var known ShardOwners
-		for changes, err := range stream[shardOwnerChanges](ctx, g.c.t, "/v1/shards/watch", object{"group": g.name}, keepaliveInterval) {
+		for changes, err := range stream[shardOwnerChanges](ctx, g.c.t, request{path: "/v1/shards/watch", body: object{"group": g.name}}, keepaliveInterval) {
 			if err != nil {
 				yield(ShardOwners{}, err)
 				return

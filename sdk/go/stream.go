@@ -13,11 +13,12 @@ const keepaliveInterval = 10 * time.Second
 
 // stream yields the messages of a server stream, and reopens it after a failure. The last item has an error, unless the
 // consumer stops first. Once a message has arrived, the stream outlasts any outage.
-func stream[M any](ctx context.Context, t *transport, path string, body object, keepalive time.Duration) iter.Seq2[M, error] {
+func stream[M any](ctx context.Context, t *transport, req request, keepalive time.Duration) iter.Seq2[M, error] {
+	req.lane, req.stream = laneLong, true
 	return func(yield func(M, error) bool) {
 		ctx, cancel := alsoUntil(ctx, t.ctx)
 		defer cancel()
-		req := request{path: path, body: body, lane: laneLong, stream: true}
+		req := req
 		var none M
 		for {
 			var first M
@@ -68,7 +69,7 @@ func consume[M any](x *exchange, message M, silence time.Duration, yield func(M,
 // awaitMessage reads a stream until done accepts a message. A wait that reaches the deadline of ctx fails with [ErrBusy].
 func awaitMessage[M any](ctx context.Context, t *transport, path string, body object, busy string, done func(M) bool) error {
 	waiting := false
-	for message, err := range stream[M](ctx, t, path, body, keepaliveInterval) {
+	for message, err := range stream[M](ctx, t, request{path: path, body: body}, keepaliveInterval) {
 		switch {
 		case err != nil && waiting:
 			return waitError(err, "%s", busy)

@@ -117,6 +117,9 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 		base = min(base, max(time.Until(deadline)/2, attemptTimeoutMin))
 	}
 	for limit.Err() == nil {
+		if req.deferral > 0 {
+			t.endpoints.awaitServing(limit, req.deferral)
+		}
 		if req.lane == laneShort && t.shortCalls.acquire(limit) != nil {
 			break
 		}
