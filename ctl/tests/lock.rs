@@ -627,10 +627,10 @@ fn suggested_command(stderr: &str) -> String {
 async fn a_waiter_behind_a_foreign_key_prints_how_to_remove_it() {
     let server = Server::start().await;
     server.ctl("put name/state data").await;
-    // Reported even with `--quiet`, because the wait would never end.
-    let mut waiting = server.lock(&["--quiet"], "echo held");
+    // Reported even with `--quiet`, because the wait cannot succeed.
+    let waiting = server.lock(&["--quiet"], "echo never");
     waiting
-        .wait_for_stderr("key \"name/state\" blocks the wait queue")
+        .wait_for_stderr("name collision: key \"name/state\"")
         .await;
     let stderr = server.lock(&["--try"], "echo never").exits_with(75).await;
     assert_eq!(
@@ -638,7 +638,8 @@ async fn a_waiter_behind_a_foreign_key_prints_how_to_remove_it() {
         suggested_command(&waiting.stderr())
     );
     server.ok(&suggested_command(&stderr)).await;
-    assert_eq!(waiting.line().await, "held");
+    let mut next = server.lock(&[], "echo held");
+    assert_eq!(next.line().await, "held");
 }
 
 #[tokio::test]
@@ -661,7 +662,6 @@ async fn an_election_observer_reports_a_foreign_key() {
     let server = Server::start().await;
     server.ctl("put name/state data").await;
     let mut watching = Background::start(&server.address, &["elect", "--listen", "name"]);
-    assert_eq!(watching.line().await, "name/state");
     watching
         .wait_for_stderr("key \"name/state\" blocks the wait queue")
         .await;
@@ -670,7 +670,12 @@ async fn an_election_observer_reports_a_foreign_key() {
 #[tokio::test]
 async fn a_foreign_key_is_not_shown_as_a_holder() {
     let server = Server::start().await;
-    server.ctl("put name/state data").await;
+    // With a lease, so that the waiter stays in the queue.
+    let granted = server.ctl("lease grant 600").await;
+    let lease = granted.out.split(' ').nth(1).expect("a lease ID");
+    server
+        .ok(&format!("put name/state data --lease={lease}"))
+        .await;
     let waiting = server.lock(&["--label=a waiter"], "echo held");
     waiting.wait_for_stderr("name/state").await;
     for (line, blocked) in [
@@ -693,6 +698,8 @@ async fn a_foreign_key_is_not_shown_as_a_holder() {
     }
     let shown = server.ctl("lock show name").await;
     assert!(shown.out.contains("a waiter"), "{shown}");
+    server.ok("put name/state data").await;
+    let shown = server.ctl("lock show name").await;
     server.ok(&suggested_command(&shown.err)).await;
 }
 

@@ -123,6 +123,10 @@ pub enum Error {
         /// Name of the lock.
         name: String,
     },
+    /// Data or a service registration under the name of a lock or an election blocks its wait queue. The message names the key.
+    /// The waiter's key is deleted in the background.
+    #[error("name collision: {0}")]
+    NameCollision(String),
     /// The shard must move to another worker. It is still owned until its handler returns.
     #[error("shard {shard:?} is being handed off")]
     Handoff {

@@ -15,7 +15,7 @@ const RESERVED_RULE: &str =
 /// The name of a lock or an election. As in etcd, a waiter's key is `name/` followed by its lease in hexadecimal.
 ///
 /// As in etcd, every key under `name/` is part of the wait queue. So `orders` waits behind every older waiter of `orders/42`, and
-/// forever behind data stored there. Keep data elsewhere, and do not nest one name under another.
+/// fails with [`Error::NameCollision`] behind data stored there. Keep data elsewhere, and do not nest one name under another.
 ///
 /// Any string converts to a `Name`. The first request fails with [`Error::Invalid`] if the name is empty, contains NUL, ends with
 /// `/`, or is under `baton.recipes`.

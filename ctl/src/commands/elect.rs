@@ -224,10 +224,6 @@ impl Elect {
             };
             match event {
                 Some(Ok(LeaderEvent::Elected(leader) | LeaderEvent::Updated(leader))) => {
-                    if leader.candidate.session.is_none() {
-                        let about = stray::about(context, name, &leader.candidate).await;
-                        print_stderr(format_args!("batonctl: {about}"));
-                    }
                     let key = Get::key(&leader.candidate.key).revision(leader.revision);
                     match context.client.get(key).await {
                         Ok(found) => context.output.print(&Reply::Get(&found))?,
@@ -239,6 +235,15 @@ impl Elect {
                 }
                 Some(Ok(LeaderEvent::NoLeader { .. })) => {
                     reporter.report(format_args!("election {name:?} has no leader"));
+                    let queue = session
+                        .election(name)
+                        .candidates()
+                        .await
+                        .unwrap_or_default();
+                    if let Some(first) = queue.first().filter(|first| first.session.is_none()) {
+                        let about = stray::about(context, name, first).await;
+                        print_stderr(format_args!("batonctl: {about}"));
+                    }
                 }
                 Some(Ok(_)) => {}
                 Some(Err(error)) => return Err(error.into()),

@@ -53,7 +53,7 @@ impl Election {
     /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`];
+    /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`]; [`Error::NameCollision`];
     /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request. No key is left behind in any of
     /// these cases.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire<Leadership> {
@@ -80,7 +80,8 @@ impl Election {
         let first = Get::prefix(self.name.prefix()).first_created();
         let mut response = self.session.client().get(first).await?;
         let revision = revision(response.header.as_ref());
-        let Some(found) = response.kvs.pop() else {
+        let first = response.kvs.pop();
+        let Some(found) = first.filter(|first| self.name.session_of(first).is_some()) else {
             return Ok(None);
         };
         Ok(Some(Leader {

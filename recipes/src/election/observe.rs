@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use baton_client::mvccpb::{KeyValue, event::EventType};
 use baton_client::{Client, Get, Notification, Watch, WatchError, Watcher};
+use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 
 use crate::mutex::Waiter;
@@ -85,6 +86,8 @@ struct Observer {
     client: Client,
     name: Name,
     reported: Reported,
+    /// The first key of the queue, if it is foreign. No candidate leads until it is deleted.
+    foreign_key: Option<Bytes>,
     watcher: Option<Watcher>,
     /// Events not yet returned.
     pending: VecDeque<LeaderEvent>,
@@ -132,9 +135,10 @@ impl Observer {
         let mut response = self.client.get(first).await?;
         let revision = revision(response.header.as_ref());
         self.seen = Some(revision);
-        let event = self
-            .reported
-            .update(&self.name, response.kvs.pop(), revision)?;
+        let mut first = response.kvs.pop();
+        let foreign = first.take_if(|first| self.name.session_of(first).is_none());
+        self.foreign_key = foreign.map(|pair| pair.key);
+        let event = self.reported.update(&self.name, first, revision)?;
         self.pending.extend(event);
         Ok(())
     }
@@ -142,8 +146,9 @@ impl Observer {
     /// Starts a watch after the revision `seen`, or waits for the next change if one is running.
     async fn watch(&mut self, seen: i64) -> Result<(), WatchError> {
         let Some(watcher) = &mut self.watcher else {
-            let watch = match &self.reported {
-                Reported::Leader(pair) => Watch::key(&pair.key),
+            let watch = match (&self.reported, &self.foreign_key) {
+                (Reported::Leader(pair), _) => Watch::key(&pair.key),
+                (_, Some(key)) => Watch::key(key),
                 _ => Watch::prefix(self.name.prefix()).puts(),
             };
             self.watcher = Some(self.client.watch(watch.from(seen + 1)).await?);
@@ -183,6 +188,7 @@ pub(super) fn events(
         client: client.clone(),
         name: name.clone(),
         reported: Reported::Nothing,
+        foreign_key: None,
         watcher: None,
         pending: VecDeque::new(),
         seen: None,
@@ -199,8 +205,6 @@ pub(super) fn events(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     fn pair(key: &'static str, create_revision: i64, mod_revision: i64) -> Option<KeyValue> {

@@ -6,7 +6,7 @@ use baton_recipes_core::wait_queue::{election, keys, status};
 use bytes::Bytes;
 
 use super::{Election, Leadership};
-use crate::hold::{Entry, Hold, Kind};
+use crate::hold::{Entry, Hold, Kind, foreign_keys};
 use crate::labels::Labels;
 use crate::response::{reads, revision};
 use crate::retry::{Backoff, is_transient_watch, watch_failure};
@@ -57,6 +57,7 @@ impl Election {
             biased;
             leadership = self.lead_in_turn(value.as_ref(), candidacy.grant.fence()) => leadership?,
             reason = lost => return Err(Error::Lost(reason)),
+            error = foreign_keys::until_collision(self.session.client(), self.name()) => return Err(error),
         };
         // The leader need not wait for its candidacy to be deleted.
         self.session.shared().spawn(async move {

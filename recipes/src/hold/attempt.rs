@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use baton_client::{BootInstant, Txn};
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::select_all;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::foreign_keys;
@@ -91,26 +91,24 @@ impl Attempt {
         }
         if progress.step != Step::Hold {
             let mut lost = shared.lost();
-            let warnings =
-                async {
-                    match self.kind {
-                        // A semaphore's directory is reserved, so it has no foreign keys.
-                        Kind::Permits(_) => std::future::pending().await,
-                        _ => {
-                            let watches = self.names.iter();
-                            join_all(watches.map(|name| {
-                                foreign_keys::warn_while_blocking(&shared.client, name)
-                            }))
-                            .await
-                        }
+            let collision = async {
+                match self.kind {
+                    // These directories are reserved, so no name collides with them.
+                    Kind::Permits(_) | Kind::Queue => std::future::pending().await,
+                    _ => {
+                        let checks = self.names.iter().map(|name| {
+                            Box::pin(foreign_keys::until_collision(&shared.client, name))
+                        });
+                        select_all(checks).await.0
                     }
-                };
+                }
+            };
             let waited = tokio::select! {
                 biased;
                 () = reply.closed() => None,
                 reason = &mut lost => Some(Err(Error::Lost(reason))),
                 waited = waiter.wait(&mut progress) => Some(waited),
-                _ = warnings => unreachable!("the future never completes"),
+                error = collision => Some(Err(error)),
             };
             if !matches!(waited, Some(Ok(()))) {
                 if let Some(Err(error)) = waited {

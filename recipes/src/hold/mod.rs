@@ -15,7 +15,7 @@
 
 mod acquire;
 mod attempt;
-mod foreign_keys;
+pub(crate) mod foreign_keys;
 mod grant;
 mod kind;
 pub(crate) mod nesting;

@@ -193,7 +193,9 @@ on_both! {
         // All servers of these tests write to one log.
         let name = format!("m-{}", a.id());
         let data = format!("{name}/state");
-        server.client.put(Put::new(&data, "")).await.unwrap();
+        // A key with a lease may expire, so the waiters stay.
+        let owner = server.session().await;
+        server.client.put(Put::new(&data, "").lease(owner.id().lease())).await.unwrap();
         let (first, second) = (waiting(&a, &name).await, waiting(&b, &name).await);
         let info = b.mutex(&*name).inspect().await.unwrap();
         let front: Vec<_> = info.in_front_of(b.id()).map(|waiter| waiter.session).collect();

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Minimum interval between two messages with the same key.
-pub const LOG_THROTTLE_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_THROTTLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The time at which each key was last logged.
 #[derive(Debug, Default)]

@@ -111,6 +111,8 @@ pub enum RpcError {
     },
     TooManyPermits,
     InvalidStoredLimit,
+    /// A foreign key blocks a wait queue. The text names the key and the remedy.
+    NameCollision(Arc<str>),
     TokenNotFound,
     StaleLeaderToken,
     NoSuccessor,
@@ -449,6 +451,7 @@ impl RpcError {
                 FailedPrecondition,
                 "baton: `permits` exceeds the semaphore's limit: request fewer permits, or raise the limit",
             ),
+            Self::NameCollision(_) => (FailedPrecondition, "baton: name collision"),
             Self::InvalidStoredLimit => (
                 FailedPrecondition,
                 "baton: the semaphore's stored limit is not a valid number: set the limit again",
@@ -700,6 +703,7 @@ impl RpcError {
             | Self::LatchCountMismatch { .. }
             | Self::TooManyPermits
             | Self::InvalidStoredLimit
+            | Self::NameCollision(_)
             | Self::NoSuccessor
             | Self::RetryDiffers
             | Self::HoldIdInUse(_)
@@ -802,6 +806,7 @@ impl From<RpcError> for Status {
             RpcError::InvalidSchedule(why) => Self::new(code, format!("{text}: {why}")),
             RpcError::InvalidQueueRequest(why)
             | RpcError::InvalidQueueKeys(why)
+            | RpcError::NameCollision(why)
             | RpcError::PartlyApplied(why) => Self::new(code, format!("{text}: {why}")),
             RpcError::InvalidRate(why) | RpcError::InvalidSessionRequest(why) => {
                 Self::new(code, format!("{text}: {why}"))

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use baton_client::Get;
+use baton_client::{Get, Put};
 use baton_proto::v1::{
     self as pb, baton_client::BatonClient, hold_request::What, hold_response::Event,
 };
 use baton_recipes::Session;
 
 use crate::conformance::driver::{Call::*, Error, Resource, Resource::*, TTL, list, text};
-use crate::conformance::harness::Test;
+use crate::conformance::harness::{Holder, Test};
 use crate::support::{LONG_TIMEOUT, background::Background};
 
 /// Checks that a waiter fails when its lease is revoked, although the holder does nothing.
@@ -336,5 +336,35 @@ scenarios! {
             let stderr = command.exits_with(0).await;
             assert_eq!(stderr.contains("already has a limit of 2"), warns, "{stderr}");
         }
+    }
+}
+
+/// Checks that a waiter fails with an error that names a key with this prefix.
+async fn assert_collides(waiter: Holder, prefix: &str) {
+    let error = waiter.error().await;
+    assert!(
+        matches!(&error, Error::Other(text) if text.contains(prefix)),
+        "{error:?}"
+    );
+}
+
+scenarios! {
+    // etcd's services keep waiting. The session driver drops the reason of a loss, and `ctl/tests/lock.rs` covers `batonctl`.
+    [rust, grpc];
+
+    async fn a_candidate_behind_a_registration_fails_and_names_it(t: Test) {
+        let _instance = t.acquire(Instance("10.0.0.7:80", "a")).await;
+        for priority in [None, Some(1)] {
+            assert_collides(t.start(Leadership("a", priority), None), &t.named("*/").name).await;
+        }
+    }
+
+    async fn a_waiter_that_reaches_data_later_fails_and_leaves(t: Test) {
+        let (holder, data) = (t.acquire(Lock).await, t.named("*/workers").name);
+        t.store.put(Put::new(&data, "8")).await.unwrap();
+        let waiter = t.enqueue(Lock).await;
+        holder.finish().await;
+        assert_collides(waiter, &data).await;
+        t.until_keys("*/", 1).await;
     }
 }

@@ -10,6 +10,7 @@
 
 pub mod election;
 mod entry;
+pub mod foreign;
 pub mod keys;
 pub mod lock;
 mod position;

@@ -1,11 +1,12 @@
 //! The ObserveElection RPC: streams an election's current leader.
 //!
-//! The leader is the oldest key of the election. While that key exists, an observer listens only to it, so candidates that join
-//! or leave cost the observer nothing.
+//! The leader is the oldest key of the election, unless that key is foreign. While the key exists, an observer listens only to
+//! it, so candidates that join or leave cost the observer nothing.
 
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
+use baton_recipes_core::wait_queue::lock;
 use baton_state_machine::KeyRange;
 use tokio::time::{Instant, timeout_at};
 
@@ -24,14 +25,20 @@ pub(crate) async fn observe(
     responses: &Responses<pb::ObserveElectionResponse>,
 ) -> Result<(), RpcError> {
     let core = coordinator.core();
-    let election = KeyRange::directory(check_election(request.election)?.as_bytes());
+    let name = check_election(request.election)?;
+    let election = KeyRange::directory(name.as_bytes());
     core.read_barrier().await?;
     let caller = &coordinator.established(caller)?;
     let (mut sent, mut keepalive_at) = (None, Instant::now());
     loop {
         let (mut oldest, revision) = scan::range(core, caller, &first_created(&election)).await?;
         let pair = oldest.kvs.pop();
-        let mut leader = pair.as_ref().map(|pair| status::place_of(pair, true));
+        let is_candidate =
+            |pair: &&KeyValue| lock::is_waiter(name.as_bytes(), &pair.key, pair.lease);
+        let mut leader = pair
+            .as_ref()
+            .filter(is_candidate)
+            .map(|pair| status::place_of(pair, true));
         coordinator.label(caller, leader.as_mut_slice()).await?;
         if leader != sent || keepalive_at <= Instant::now() {
             sent.clone_from(&leader);

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::schedule_run::Result as RunResult;
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
 use baton_recipes_core::cron::Timetable;
+use baton_recipes_core::wait_queue::foreign::ForeignKey;
 
 use super::lock_status::{LockStatus, Usage};
 use super::resource::{self, describe};
@@ -147,7 +149,6 @@ fn run_interval(info: &pb::ScheduleInfo) -> Option<(&str, Duration)> {
 fn lock(lock: &LockStatus, thresholds: Thresholds) -> Option<pb::Problem> {
     let (key, first) = lock.first.as_ref()?;
     let (waiters, held) = (count(lock.waiters, "waiter"), roughly(lock.held));
-    // A foreign key with a lease is a nested lock, or the hold of a client with its own key format.
     if first.session == 0 {
         let key = String::from_utf8_lossy(key);
         let rest = format!("has {waiters} and cannot be acquired until the key {key:?} is deleted");
@@ -155,6 +156,24 @@ fn lock(lock: &LockStatus, thresholds: Thresholds) -> Option<pb::Problem> {
             &lock.resource,
             Kind::LockBlocked,
             Severity::Critical,
+            &rest,
+        ));
+    }
+    // A foreign key with a lease is a registration, a nested lock, or the hold of a client with its own key format.
+    let pair = KeyValue {
+        key: key.clone(),
+        lease: first.session,
+        ..KeyValue::default()
+    };
+    if !lock.is_semaphore()
+        && !first.foreign_key.is_empty()
+        && let Some(foreign) = ForeignKey::of(lock.resource.name.as_bytes(), &pair)
+    {
+        let rest = format!("has {waiters}, and {foreign}");
+        return Some(of(
+            &lock.resource,
+            Kind::LockBlocked,
+            Severity::Warning,
             &rest,
         ));
     }

@@ -7,7 +7,7 @@ use tonic::Response;
 use tonic::metadata::MetadataMap;
 
 use super::metrics::{Kind, Waiting};
-use super::wait_queue::{Position, WaitError, Waiter};
+use super::wait_queue::{OnForeignKey, Position, WaitError, Waiter};
 use crate::coordination::Coordinator;
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
@@ -26,6 +26,7 @@ impl From<WaitError> for RpcError {
             WaitError::Expired => Self::MutexExpired,
             WaitError::TooManyPermits => Self::TooManyPermits,
             WaitError::InvalidLimit => Self::InvalidStoredLimit,
+            WaitError::NameCollision(why) => Self::NameCollision(why),
             WaitError::Read(error) => error.into(),
         }
     }
@@ -101,7 +102,7 @@ impl Coordinator {
         if kind == Kind::Lock && !waiter.is_first {
             Box::pin(self.check_deadlock(caller, &waiter, lease)).await?;
         }
-        let since = self.turn(caller, kind, &waiter).await?;
+        let since = self.turn(caller, kind, &waiter, OnForeignKey::Wait).await?;
         Ok((waiter, lease, since))
     }
 
@@ -111,11 +112,12 @@ impl Coordinator {
         caller: &Caller,
         kind: Kind,
         waiter: &Waiter,
+        reaction: OnForeignKey<'_>,
     ) -> Result<i64, RpcError> {
         if waiter.is_first {
             return Ok(waiter.entered_at);
         }
-        let turn = self.wait_queues.wait(waiter).await;
+        let turn = self.wait_queues.wait_with(waiter, reaction).await;
         let since = turn.map_err(|error| match error {
             WaitError::Expired => kind.expired(),
             error => error.into(),

@@ -55,9 +55,12 @@ pub(crate) async fn acquire(
     match (status.state(), hold.waiter()) {
         (State::Held, _) if is_new => Waiting::new(call.target.kind()).granted(),
         (State::Waiting, _) if status.exceeds_limit => return Err(RpcError::TooManyPermits),
-        // Only an enclosing hold can make other clients wait for this one.
-        (State::Waiting, Some(waiter)) if call.parent != 0 => {
-            Box::pin(coordinator.check_deadlock(caller, waiter, call.lease)).await?;
+        (State::Waiting, Some(waiter)) => {
+            coordinator.wait_queues.check_collision(waiter).await?;
+            // Only an enclosing hold can make other clients wait for this one.
+            if call.parent != 0 {
+                Box::pin(coordinator.check_deadlock(caller, waiter, call.lease)).await?;
+            }
         }
         _ => {}
     }

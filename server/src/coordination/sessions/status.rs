@@ -8,6 +8,7 @@ use baton_proto::v1::hold_status::State;
 use baton_proto::v1::lost::Code;
 use baton_recipes_core::session_holds::{StoredHold, registration_key};
 use baton_recipes_core::wait_queue::Position;
+use baton_recipes_core::wait_queue::foreign::ForeignKey;
 use baton_recipes_core::wait_queue::keys::release_request;
 use bytes::Bytes;
 
@@ -16,7 +17,7 @@ use crate::coordination::common::ChangeListener;
 use crate::coordination::discovery::presence;
 use crate::coordination::locks::metrics::{self, Waiting};
 use crate::coordination::locks::release_requests::ReleaseRequests;
-use crate::coordination::locks::wait_queue::{WaitError, Waiter};
+use crate::coordination::locks::wait_queue::{OnForeignKey, WaitError, Waiter};
 use crate::rpc::error::RpcError;
 
 /// A hold whose status this member can tell.
@@ -105,20 +106,29 @@ impl<'a> Tracked<'a> {
         };
         tokio::select! {
             biased;
-            status = self.after_wait(waiter) => status,
+            status = self.after_wait(waiter, OnForeignKey::Wait) => status,
             () = waiter.blocked() => Ok(self.in_state(State::Waiting)),
         }
     }
 
     /// Waits until the hold is granted, is lost, or cannot be granted.
-    async fn after_wait(&self, waiter: &Waiter) -> Result<pb::HoldStatus, RpcError> {
+    async fn after_wait(
+        &self,
+        waiter: &Waiter,
+        reaction: OnForeignKey<'_>,
+    ) -> Result<pb::HoldStatus, RpcError> {
         let wait_queues = &self.coordinator.wait_queues;
-        match wait_queues.wait(waiter).await {
+        match wait_queues.wait_with(waiter, reaction).await {
             Ok(_) => {
                 wait_queues.wake_successor(waiter);
                 Ok(self.in_state(State::Held))
             }
             Err(WaitError::Expired) => Ok(self.in_state(State::Lost)),
+            // Every client handles a loss, by releasing the hold. A candidate that joins again gets an error from Acquire.
+            Err(WaitError::NameCollision(why)) => Ok(pb::HoldStatus {
+                lost: Some(lost(Code::Released, &why)),
+                ..self.in_state(State::Lost)
+            }),
             Err(WaitError::TooManyPermits | WaitError::InvalidLimit) => Ok(pb::HoldStatus {
                 exceeds_limit: true,
                 ..self.in_state(State::Waiting)
@@ -137,15 +147,15 @@ impl<'a> Tracked<'a> {
         })
     }
 
-    /// Reports each change of the status after `known`. Returns the final status once the hold's keys are gone.
+    /// Reports each change of the status after `known`. Returns the final status once the hold is lost.
     pub(super) async fn follow(
         &self,
         known: pb::HoldStatus,
-        report: impl Fn(pb::HoldStatus),
+        report: impl Fn(pb::HoldStatus) + Sync,
     ) -> Result<pb::HoldStatus, RpcError> {
         match &self.waiter {
             _ if known.state() == State::Lost => {}
-            Some(waiter) => self.follow_waiter(waiter, known, report).await?,
+            Some(waiter) => return self.follow_waiter(waiter, known, report).await,
             None => Box::pin(self.follow_registration(known, report)).await?,
         }
         Ok(self.in_state(State::Lost))
@@ -155,16 +165,22 @@ impl<'a> Tracked<'a> {
         &self,
         waiter: &Waiter,
         mut status: pb::HoldStatus,
-        report: impl Fn(pb::HoldStatus),
-    ) -> Result<(), RpcError> {
+        report: impl Fn(pb::HoldStatus) + Sync,
+    ) -> Result<pb::HoldStatus, RpcError> {
         if status.state() == State::Waiting && !status.exceeds_limit {
             let waiting = Waiting::new(match self.stored.record.kind() {
                 Kind::Election => metrics::Kind::Election,
                 _ => metrics::Kind::Lock,
             });
-            status = Box::pin(self.after_wait(waiter)).await?;
+            let warn = |key: &ForeignKey| {
+                report(pb::HoldStatus {
+                    warning: key.to_string(),
+                    ..self.in_state(State::Waiting)
+                });
+            };
+            status = Box::pin(self.after_wait(waiter, OnForeignKey::WarnOrFail(&warn))).await?;
             match status.state() {
-                State::Lost => return Ok(()),
+                State::Lost => return Ok(status),
                 State::Held => waiting.granted(),
                 _ => {}
             }
@@ -177,7 +193,7 @@ impl<'a> Tracked<'a> {
         loop {
             tokio::select! {
                 biased;
-                () = &mut gone => return Ok(()),
+                () = &mut gone => return Ok(self.in_state(State::Lost)),
                 request = requests.next() => status.release_requested = Some(request?),
             }
             report(status.clone());

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::WaitQueues;
 use super::enqueue::Enqueue;
+use super::foreign_keys::OnForeignKey;
 use super::position::queue_of;
 use super::waiter::{WaitError, Waiter};
 use crate::coordination::common::ChangeListener;
@@ -40,7 +41,7 @@ impl WaitQueues {
     /// Waits until a candidate may lead, then moves it into the election's queue with a key that the call owns. Cancel safe.
     ///
     /// # Errors
-    /// As [`enter`](Self::enter), or the candidate's key is gone.
+    /// As [`enter`](Self::enter), the candidate's key is gone, or a permanent foreign key blocks the election.
     pub async fn lead(
         &self,
         caller: &Caller,
@@ -52,6 +53,7 @@ impl WaitQueues {
         let core = &self.core;
         let candidate = &candidacy.positions[0];
         let leader = Position::exclusive(election.as_bytes(), lease);
+        let queue = queue_of(&leader);
         let handover = ChangeListener::of_keys(core, [leader.key.clone()]);
         loop {
             let wake = {
@@ -62,7 +64,7 @@ impl WaitQueues {
                 } else if !candidacy.exists(&state) {
                     return Err(WaitError::Expired);
                 } else {
-                    let last = || state.predecessor(&queue_of(&leader), i64::MAX);
+                    let last = || state.predecessor(&queue, i64::MAX);
                     let blocker =
                         predecessor(&state, candidate, candidacy.create_revision).or_else(last);
                     blocker.map(|key| {
@@ -77,6 +79,7 @@ impl WaitQueues {
                 tokio::select! {
                     _ = wake.woken() => {}
                     () = handover.next() => {}
+                    error = self.until_collision(&queue, OnForeignKey::Fail) => return Err(error),
                 }
                 continue;
             }

@@ -1,52 +1,94 @@
-//! Warns about foreign keys: keys in a lock's directory that are not a session's waiter.
-//!
-//! A foreign key blocks the queue like any other key. Other clients wait for it too, and it may be the lock of a client with its
-//! own key format. Usually it is data, however, and the lock can never be acquired again.
+//! Detects a foreign key that blocks a waiter. The rules are in [`baton_recipes_core::wait_queue::foreign`].
 
-use std::convert::Infallible;
-use std::time::Duration;
-
+use baton_recipes_core::wait_queue::foreign::{Checks, ForeignKey, GRACE};
 use baton_recipes_core::wait_queue::lock;
-use baton_state_machine::{KeyRange, State};
+use baton_state_machine::KeyRange;
 use bytes::Bytes;
 
-use crate::base::log_throttle::{LOG_THROTTLE_INTERVAL, LogThrottle};
-use crate::core::Core;
+use super::WaitQueues;
+use super::position::queue_of;
+use super::waiter::{WaitError, Waiter};
+use crate::core::scan;
 
-/// Delay before the first check. Most waits end sooner.
-const FIRST_CHECK: Duration = Duration::from_secs(2);
-
-/// Throttles the warnings per key, across all waiters.
-#[derive(Debug, Default)]
-pub struct ForeignKeys {
-    logged: LogThrottle<Bytes>,
+/// How a waiter reacts to a foreign key that is first in its queue.
+#[derive(Clone, Copy)]
+pub enum OnForeignKey<'a> {
+    /// Keep waiting, as etcd does.
+    Wait,
+    /// Fail if the key is permanent.
+    Fail,
+    /// Like `Fail`, and until then report the key at each check.
+    WarnOrFail(&'a (dyn Fn(&ForeignKey) + Sync)),
 }
 
-impl ForeignKeys {
-    /// Periodically logs a warning while a foreign key is first in `directory`.
-    pub async fn warn_while_blocking(&self, core: &Core, directory: &KeyRange) -> Infallible {
-        let mut pause = FIRST_CHECK;
+/// A foreign key that is first in its queue.
+struct Blocking {
+    key: ForeignKey,
+    /// Whether the key is permanent, and is known to have been first for [`GRACE`].
+    is_overdue: bool,
+}
+
+impl WaitQueues {
+    /// Logs a warning while a foreign key is first in `directory`. Resolves if the waiter should fail.
+    pub(super) async fn until_collision(
+        &self,
+        directory: &KeyRange,
+        reaction: OnForeignKey<'_>,
+    ) -> WaitError {
+        let mut checks = Checks::default();
         loop {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LOG_THROTTLE_INTERVAL);
-            let first = first_if_foreign(&core.state().read(), directory);
-            if let Some(key) = first.filter(|key| self.logged.should_log(key.clone())) {
-                let name = directory.start().strip_suffix(b"/").unwrap_or_default();
-                tracing::warn!(
-                    name = %String::from_utf8_lossy(name),
-                    key = %String::from_utf8_lossy(&key),
-                    "this lock cannot be acquired until this key is deleted. Every key under a lock's name counts as a \
-                     waiter: keep data and nested lock names under a different prefix"
-                );
+            tokio::time::sleep(checks.pause()).await;
+            let first = Box::pin(self.first_if_foreign(directory)).await;
+            let is_collision = checks.record(first.as_ref().map(|first| &first.key));
+            let Some(Blocking { key, is_overdue }) = first else {
+                continue;
+            };
+            let message = key.to_string();
+            if self.logged_foreign_keys.should_log(message.clone()) {
+                tracing::warn!("{message}");
+            }
+            match reaction {
+                OnForeignKey::Wait => {}
+                _ if is_collision || is_overdue => return WaitError::NameCollision(message.into()),
+                OnForeignKey::Fail => {}
+                OnForeignKey::WarnOrFail(warn) => warn(&key),
             }
         }
     }
-}
 
-/// Returns the oldest key of a directory, unless it is a session's holder or waiter.
-fn first_if_foreign(state: &State, directory: &KeyRange) -> Option<Bytes> {
-    let first = state.first_created(directory)?;
-    let name = directory.start().strip_suffix(b"/")?;
-    let lease = state.lease_of(first)?;
-    (!lock::is_waiter(name, first, lease)).then(|| Bytes::copy_from_slice(first))
+    /// Checks a blocked waiter without waiting for the grace period.
+    ///
+    /// # Errors
+    /// A permanent key has already blocked one of its queues for that long.
+    pub async fn check_collision(&self, waiter: &Waiter) -> Result<(), WaitError> {
+        for position in &waiter.positions {
+            // A semaphore's directory is reserved, so it has no foreign keys.
+            if position.request().is_some() {
+                continue;
+            }
+            let first = self.first_if_foreign(&queue_of(position)).await;
+            if let Some(first) = first.filter(|first| first.is_overdue) {
+                return Err(WaitError::NameCollision(first.key.to_string().into()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the oldest key of a directory, unless it is a session's holder or waiter, or cannot be read.
+    async fn first_if_foreign(&self, directory: &KeyRange) -> Option<Blocking> {
+        let name = directory.start().strip_suffix(b"/")?;
+        let (key, first_since) = {
+            let state = self.core.state().read();
+            let key = state.first_created(directory)?;
+            if lock::is_waiter(name, key, state.lease_of(key)?) {
+                return None;
+            }
+            let first_since = state.first_since(directory, state.create_revision(key)?);
+            (Bytes::copy_from_slice(key), first_since)
+        };
+        let pair = Box::pin(scan::pair(&self.core, &key)).await.ok()??;
+        let key = ForeignKey::of(name, &pair)?;
+        let is_overdue = key.is_permanent() && self.since(first_since) >= GRACE;
+        Some(Blocking { key, is_overdue })
+    }
 }

@@ -40,12 +40,12 @@ use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
+use crate::base::log_throttle::LogThrottle;
 use crate::core::overload::Proposer;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 use deadlock::Searches;
 use enqueue::Enqueue;
-use foreign_keys::ForeignKeys;
 use key_refs::KeyRefs;
 use position::{blocker, queue_of};
 use revision_age::RevisionAges;
@@ -53,6 +53,7 @@ use semaphore::Turnstiles;
 
 pub use baton_recipes_core::wait_queue::Position;
 pub use deadlock::{Actor, AllWaits, Wait};
+pub use foreign_keys::OnForeignKey;
 pub use key_refs::{Claim, KeyRef};
 pub use position::{first_created, keys_under, resumed};
 pub use semaphore::limit_of;
@@ -63,7 +64,7 @@ pub use waiter::{WaitError, Waiter};
 pub struct WaitQueues {
     core: Core,
     refs: Arc<KeyRefs>,
-    foreign_keys: Arc<ForeignKeys>,
+    logged_foreign_keys: Arc<LogThrottle<String>>,
     turnstiles: Arc<Turnstiles>,
     searches: Arc<Searches>,
     revision_ages: Arc<RevisionAges>,
@@ -82,7 +83,7 @@ impl WaitQueues {
         let queues = Self {
             core,
             refs,
-            foreign_keys: Arc::default(),
+            logged_foreign_keys: Arc::default(),
             turnstiles: Arc::default(),
             searches: Arc::default(),
             revision_ages: Arc::default(),
@@ -360,6 +361,18 @@ impl WaitQueues {
     /// # Errors
     /// A key of the waiter was deleted, or it can never acquire.
     pub async fn wait(&self, waiter: &Waiter) -> Result<i64, WaitError> {
+        self.wait_with(waiter, OnForeignKey::Wait).await
+    }
+
+    /// Like [`wait`](Self::wait), with a choice of how to react to a foreign key.
+    ///
+    /// # Errors
+    /// Also [`WaitError::NameCollision`].
+    pub async fn wait_with(
+        &self,
+        waiter: &Waiter,
+        reaction: OnForeignKey<'_>,
+    ) -> Result<i64, WaitError> {
         if let [position] = &waiter.positions[..]
             && let Rule::Permits(request) = position.rule
         {
@@ -400,7 +413,7 @@ impl WaitQueues {
             let deleted_at = tokio::select! {
                 biased;
                 deleted_at = wake.woken() => deleted_at,
-                never = self.foreign_keys.warn_while_blocking(&self.core, &directory) => match never {},
+                error = self.until_collision(&directory, reaction) => return Err(error),
             };
             freed_at = deleted_at.filter(|at| behind_holder && *at > created);
             if planted(Mutant::LockOutOfOrder)

@@ -1,4 +1,4 @@
-//! Approximate ages of revisions, as this member observed them. Used only for diagnostics.
+//! Approximate ages of revisions, as this member observed them. No grant depends on them.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -1,5 +1,7 @@
 //! A call that has joined one or more wait queues, and the ways in which joining or waiting fails.
 
+use std::sync::Arc;
+
 use baton_recipes_core::wait_queue::{Position, Rule};
 use baton_state_machine::State;
 use bytes::Bytes;
@@ -107,6 +109,9 @@ pub enum WaitError {
     /// The semaphore's stored limit is not a number.
     #[error("the semaphore's stored limit is not a number")]
     InvalidLimit,
+    /// A permanent foreign key blocks the queue. The text names the key and the remedy.
+    #[error("{0}")]
+    NameCollision(Arc<str>),
     /// A read failed.
     #[error(transparent)]
     Read(#[from] ScanError),

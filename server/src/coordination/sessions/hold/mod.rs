@@ -36,7 +36,7 @@ use crate::coordination::discovery::presence::Registration;
 use crate::coordination::job_queue::ClaimedJob;
 use crate::coordination::locks::metrics::{Kind, Waiting};
 use crate::coordination::locks::release_requests::ReleaseRequests;
-use crate::coordination::locks::wait_queue::{self, Position, WaitError, Waiter};
+use crate::coordination::locks::wait_queue::{self, OnForeignKey, Position, WaitError, Waiter};
 use crate::coordination::{Coordinator, run_once};
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
@@ -454,7 +454,9 @@ impl Hold {
                         .wait_queues
                         .lead(caller, election.name(), &waiter, lease, value);
                 let leader = leader.await?;
-                coordinator.turn(caller, Kind::Election, &leader).await?;
+                coordinator
+                    .turn(caller, Kind::Election, &leader, OnForeignKey::Fail)
+                    .await?;
                 Ok(leader)
             };
             let leader = self
@@ -462,7 +464,7 @@ impl Hold {
                 .await?;
             return Ok(Acquired::Waiter(leader));
         }
-        let turn = coordinator.turn(caller, self.target.kind(), &waiter);
+        let turn = coordinator.turn(caller, self.target.kind(), &waiter, OnForeignKey::Fail);
         self.wait(&waiter, responses, timeout, turn).await?;
         Ok(Acquired::Waiter(waiter))
     }
