@@ -35,7 +35,7 @@ async def _lose(t: Trial, outer: Work, lock: str, *, forced: bool) -> None:
         t.log("revoking the session")
         await t.api.call("/v3/lease/revoke", {"ID": (await t.places(lock))[-1]["session"]})
     elif queue := outer.command.fields.get("queue"):
-        (claimed,) = (await t.api.call("/v1/queue/jobs", {"queue": queue, "state": "TAKEN"}))["jobs"]
+        (claimed,) = (await t.api.call("/v1/queue/jobs", {"queue": queue, "state": "CLAIMED"}))["jobs"]
         await t.api.call("/v1/queue/cancel", {"queue": queue, "ids": [claimed["job"]["id"]]})
     elif group := outer.command.fields.get("group"):
         await t.api.call("/v1/shards/set", {"group": group, "config": {"drain_timeout_ms": 1000}})

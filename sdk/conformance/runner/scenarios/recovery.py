@@ -46,6 +46,28 @@ async def write_in_long_outage(t: Trial) -> None:
     await _write_during_outage(t, expires=True)
 
 
+@case(31, seconds=18)
+async def idle_in_long_outage(t: Trial) -> None:
+    """A waiting candidate and an idle worker outlive an outage that is longer than the TTL and the command timeout."""
+    name, queue = t.name("election"), t.name("queue")
+    driver, proxy = await t.proxied(ttl=t.ttl, env=_IMPATIENT)
+    rival = await t.rival(name)
+    candidate = driver.send("lead", name=name, value="driver")
+    await t.queued(name, 2)
+    worker = driver.send("work", queue=queue, concurrency=1, grace_ms=1000)
+    await driver.push(queue, "before")
+    (await worker.started()).finish()
+    await t.jobs_become(queue)
+    proxy.cut_off()
+    await t.queued(name, 1)
+    await asyncio.sleep(_COMMAND_TIMEOUT + 1)
+    proxy.reset()
+    await rival.release()
+    await candidate.started()
+    await driver.push(queue, "after")
+    await worker.started(2)
+
+
 @case(32, seconds=15, cluster=ClusterOptions())
 async def cluster_reset(t: Trial) -> None:
     """A config view and a leader observer reload after a cluster reset, whether the new revision is lower or higher."""

@@ -61,6 +61,16 @@ impl Connection {
         Ok(session.insert(opened).clone())
     }
 
+    /// Like `session`, but retries until the cluster is reachable.
+    pub async fn session_after_outage(&self) -> Result<Session, Failure> {
+        loop {
+            match self.session().await {
+                Err(failure) if matches!(failure.name, "Unavailable" | "OutcomeUnknown") => {}
+                result => return result,
+            }
+        }
+    }
+
     pub async fn close(&self) -> Result<(), Error> {
         match self.state.lock().await.take() {
             Some((_, Some(session))) => session.close().await,

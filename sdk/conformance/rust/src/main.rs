@@ -5,16 +5,16 @@ mod protocol;
 mod work;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_recipes::{ActiveJob, Error, LeaderEvent, MutexGuard, Settled};
+use baton_recipes::{ActiveJob, Config, Error, LeaderEvent, MutexGuard, Settled};
 use baton_recipes::{ShardConfig, ShardGroup, shard_of};
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use connection::Connection;
@@ -76,7 +76,7 @@ async fn main() -> std::io::Result<()> {
 
 impl Driver {
     /// Returns the fields of the command's `done` event.
-    async fn execute(&self, id: u64, command: Command) -> Result<Value, Failure> {
+    async fn execute(self: &Arc<Self>, id: u64, command: Command) -> Result<Value, Failure> {
         match command {
             Command::Lock(lock) => self.lock(id, lock).await?,
             Command::Acquire { name } => {
@@ -119,33 +119,28 @@ impl Driver {
                 Held::Shard(shard) => _ = shard.put(key, value).await?,
                 Held::Job(_) => unreachable!("job handlers do not write"),
             },
-            Command::Nest { work, name } => {
+            Command::Nest { work, run, fields } => {
                 let (reply, result) = oneshot::channel();
-                let _ = self
-                    .works
-                    .get(work)
+                let outer = self.works.get(work);
+                let nested = self.clone().nested(id, outer.held.clone(), run, fields);
+                let _ = outer
                     .instructions
-                    .send(Instruction::Nest(name, reply));
+                    .send(Instruction::Nest(Box::pin(async move {
+                        let _ = reply.send(nested.await);
+                    })));
                 result
                     .await
                     .map_err(|_| Failure::new("Lost", "the outer block has ended"))??;
             }
-            Command::Lead { name, value } => {
-                let term = |leadership: Arc<baton_recipes::Leadership>| {
-                    let work = self
-                        .works
-                        .start(id, Held::Lock(leadership.grant().clone()), None);
-                    async {
-                        work.run(false).await;
-                        ControlFlow::<Infallible>::Continue(())
-                    }
-                };
-                self.connection
-                    .session()
-                    .await?
-                    .election(name)
-                    .lead(value, term)
-                    .await?;
+            Command::Lead { name, value } => self.lead(id, &name, &value).await?,
+            Command::Config { prefix } => {
+                let client = self.connection.client().await?;
+                let mut config = Config::<BTreeMap<String, String>>::open(&client, prefix).await?;
+                let mut values = config.get();
+                loop {
+                    emit(Some(id), "config", json!({"values": *values}));
+                    values = config.changed().await;
+                }
             }
             Command::Observe { name } => self.observe(id, name).await?,
             Command::Push { queue, payload } => {
@@ -211,6 +206,53 @@ impl Driver {
         Ok(json!({}))
     }
 
+    /// Returns the action of a `nest`. It is boxed because it calls `execute` recursively.
+    fn nested(
+        self: Arc<Self>,
+        id: u64,
+        outer: Held,
+        run: Option<String>,
+        mut fields: Map<String, Value>,
+    ) -> BoxFuture<'static, Result<(), Failure>> {
+        Box::pin(async move {
+            if let Some(op) = run {
+                fields.insert("op".to_owned(), op.into());
+                let command = serde_json::from_value(Value::Object(fields))
+                    .map_err(|error| Failure::new("Other", error))?;
+                return self.execute(id, command).await.map(drop);
+            }
+            let session = match outer {
+                Held::Lock(grant) => grant.session().clone(),
+                Held::Job(_) | Held::Shard(_) => self.connection.session().await?,
+            };
+            let name = fields["name"].as_str().unwrap_or_default().to_owned();
+            Ok(session.mutex(name).run(async |_| ()).await?)
+        })
+    }
+
+    async fn lead(&self, id: u64, name: &str, value: &str) -> Result<(), Failure> {
+        let term = |leadership: Arc<baton_recipes::Leadership>| {
+            let work = self
+                .works
+                .start(id, Held::Lock(leadership.grant().clone()), None);
+            async {
+                match work.run(false).await {
+                    Outcome::Fail => ControlFlow::Break(Failure::new("Failed", "boom")),
+                    // `lead` never sees an error: the application decides whether to continue.
+                    Outcome::Ok | Outcome::Stop | Outcome::Rethrow => ControlFlow::Continue(()),
+                }
+            }
+        };
+        loop {
+            let session = self.connection.session_after_outage().await?;
+            match session.election(name.to_owned()).lead(value, term).await {
+                // A candidate ends with its session, and the application starts the next one.
+                Err(Error::Lost(_)) => {}
+                result => return Err(result?),
+            }
+        }
+    }
+
     async fn cancelled(&self, id: u64) {
         let mut cancellation = self.cancellations.lock()[&id].subscribe();
         let _ = cancellation.wait_for(|cancelled| *cancelled).await;
@@ -246,7 +288,7 @@ impl Driver {
             outcome
         };
         match outcome {
-            Outcome::Fail => Err(Failure::new("Failed", "boom")),
+            Outcome::Fail | Outcome::Rethrow => Err(Failure::new("Failed", "boom")),
             Outcome::Ok | Outcome::Stop => Ok(()),
         }
     }
@@ -280,7 +322,7 @@ impl Driver {
             async {
                 match work.run(false).await {
                     Outcome::Ok => Ok(()),
-                    Outcome::Fail => Err("boom"),
+                    Outcome::Fail | Outcome::Rethrow => Err("boom"),
                     Outcome::Stop => Err("stopped"),
                 }
             }
@@ -291,7 +333,8 @@ impl Driver {
             _ => {}
         };
         loop {
-            let worker = self.connection.session().await?.queue(queue)?.worker();
+            let session = self.connection.session_after_outage().await?;
+            let worker = session.queue(queue)?.worker();
             let worker = worker
                 .concurrency(concurrency)
                 .grace(Duration::from_millis(grace_ms));
@@ -318,7 +361,7 @@ impl Driver {
             async {
                 match work.run(false).await {
                     Outcome::Ok | Outcome::Stop => Ok(()),
-                    Outcome::Fail => Err("boom"),
+                    Outcome::Fail | Outcome::Rethrow => Err("boom"),
                 }
             }
         };

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use baton_recipes::Error;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 #[derive(Deserialize)]
 pub struct Request {
@@ -38,7 +38,9 @@ pub enum Command {
     },
     Nest {
         work: usize,
-        name: String,
+        run: Option<String>,
+        #[serde(flatten)]
+        fields: Map<String, Value>,
     },
     Lead {
         name: String,
@@ -46,6 +48,9 @@ pub enum Command {
     },
     Observe {
         name: String,
+    },
+    Config {
+        prefix: String,
     },
     Push {
         queue: String,
@@ -97,6 +102,7 @@ pub enum Outcome {
     Ok,
     Fail,
     Stop,
+    Rethrow,
 }
 
 /// An error under the name that the SDKs have for it.

@@ -3,10 +3,11 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use baton_recipes::{ActiveJob, Error, Grant, MutexGuard, Shard};
+use baton_recipes::{ActiveJob, Grant, MutexGuard, Shard};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use crate::protocol::{Outcome, emit};
 
@@ -20,7 +21,7 @@ pub enum Held {
 
 pub enum Instruction {
     Finish(Outcome),
-    Nest(String, oneshot::Sender<Result<(), Error>>),
+    Nest(BoxFuture<'static, ()>),
 }
 
 /// The handle through which commands reach a work.
@@ -107,18 +108,13 @@ impl Work {
                 }
                 instruction = self.instructions.recv() => instruction,
             };
-            match (instruction, &self.held) {
-                (Some(Instruction::Finish(outcome)), _) => {
+            match instruction {
+                Some(Instruction::Finish(outcome)) => {
                     self.is_running = false;
                     return outcome;
                 }
-                (Some(Instruction::Nest(name, reply)), Held::Lock(grant)) => {
-                    let _ = reply.send(grant.session().mutex(name).run(async |_| ()).await);
-                }
-                (Some(Instruction::Nest(..)), _) => {
-                    unreachable!("only locks are nested")
-                }
-                (None, _) => pending().await,
+                Some(Instruction::Nest(nested)) => nested.await,
+                None => pending().await,
             }
         }
     }
