@@ -731,7 +731,7 @@ pub mod problem {
         Alarm = 2,
         /// The wait-for graph has a cycle. `resource` is the one that the newest waiter in the cycle waits for.
         Deadlock = 3,
-        /// A key that belongs to no client is first in the wait queue of a lock.
+        /// A foreign key is first in the wait queue of a lock. Only a `WARNING` if the key has a lease, as a nested lock does.
         LockBlocked = 4,
         /// A service has instances, but none is ready.
         ServiceUnhealthy = 5,
@@ -2978,6 +2978,10 @@ pub struct HoldStatus {
     /// Whether a waiting hold needs more permits than the semaphore's limit, which was lowered. The client should release it.
     #[prost(bool, tag = "8")]
     pub exceeds_limit: bool,
+    /// Set by `WatchSession` while the hold waits behind a key that is not a holder or waiter of its lock or election, such as a
+    /// nested lock. The text names the key and the remedy. The client should log it whenever it changes.
+    #[prost(string, tag = "9")]
+    pub warning: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `HoldStatus`.
 pub mod hold_status {

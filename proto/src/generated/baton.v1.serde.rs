@@ -10711,6 +10711,9 @@ impl serde::Serialize for HoldStatus {
         if self.exceeds_limit {
             len += 1;
         }
+        if !self.warning.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.HoldStatus", len)?;
         if self.id != 0 {
             #[allow(clippy::needless_borrow)]
@@ -10744,6 +10747,9 @@ impl serde::Serialize for HoldStatus {
         if self.exceeds_limit {
             struct_ser.serialize_field("exceedsLimit", &self.exceeds_limit)?;
         }
+        if !self.warning.is_empty() {
+            struct_ser.serialize_field("warning", &self.warning)?;
+        }
         struct_ser.end()
     }
 }
@@ -10765,6 +10771,7 @@ impl<'de> serde::Deserialize<'de> for HoldStatus {
             "draining",
             "exceeds_limit",
             "exceedsLimit",
+            "warning",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -10777,6 +10784,7 @@ impl<'de> serde::Deserialize<'de> for HoldStatus {
             ReleaseRequested,
             Draining,
             ExceedsLimit,
+            Warning,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -10806,6 +10814,7 @@ impl<'de> serde::Deserialize<'de> for HoldStatus {
                             "releaseRequested" | "release_requested" => Ok(GeneratedField::ReleaseRequested),
                             "draining" => Ok(GeneratedField::Draining),
                             "exceedsLimit" | "exceeds_limit" => Ok(GeneratedField::ExceedsLimit),
+                            "warning" => Ok(GeneratedField::Warning),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -10833,6 +10842,7 @@ impl<'de> serde::Deserialize<'de> for HoldStatus {
                 let mut release_requested__ = None;
                 let mut draining__ = None;
                 let mut exceeds_limit__ = None;
+                let mut warning__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -10889,6 +10899,12 @@ impl<'de> serde::Deserialize<'de> for HoldStatus {
                             }
                             exceeds_limit__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Warning => {
+                            if warning__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("warning"));
+                            }
+                            warning__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(HoldStatus {
@@ -10900,6 +10916,7 @@ impl<'de> serde::Deserialize<'de> for HoldStatus {
                     release_requested: release_requested__,
                     draining: draining__.unwrap_or_default(),
                     exceeds_limit: exceeds_limit__.unwrap_or_default(),
+                    warning: warning__.unwrap_or_default(),
                 })
             }
         }
