@@ -142,8 +142,8 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "Locks blocked by a key that belongs to no client: {{ $value }}"
-          description: "Run `batonctl status`, and delete the key that `batonctl lock show NAME` names."
+          summary: "Locks blocked by a foreign key: {{ $value }}"
+          description: "Run `batonctl status`, which names the key. Delete the key, or rename the lock."
 
       - alert: BatonLongHold
         expr: max by (job) (max_over_time(baton_problems{job="baton", kind="long_hold"}[1m])) > 0
