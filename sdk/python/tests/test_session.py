@@ -4,7 +4,7 @@ import threading
 import time
 
 import pytest
-from support import PATIENCE, Mock, await_line, background, eventually, expire_session, line, refusal, reply
+from support import PATIENCE, Mock, Proxy, await_line, background, eventually, expire_session, line, refusal, reply
 
 import baton
 from baton._core import session
@@ -205,3 +205,12 @@ def test_close_frees_the_locks_and_fails_holders_and_waiters(baton_server, clien
         held.release()
     with pytest.raises(baton.Closed):
         client.lock(name).acquire()
+
+
+def test_watch_follows_a_renewal_after_a_failover(baton_server, proxy, name):
+    with Proxy(baton_server.endpoint) as second, baton.Client([proxy.endpoint, second.endpoint], ttl=3) as client:
+        with client.lock(name):
+            eventually(lambda: proxy.seen("/v1/session/watch"))
+            proxy.cut()
+            eventually(lambda: second.seen("/v1/session/watch"))
+            assert second.requests[0].path == "/v1/session/renew"

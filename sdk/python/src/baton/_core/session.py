@@ -21,6 +21,9 @@ Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
 CLEANUP_TIMEOUT = 4.0
 # The loop's timers stop while the system is suspended, so the deadline is compared with the clock at least this often.
 _CLOCK_INTERVAL = 1.0
+# How long the watch waits for a renewal after a failover. If all clients of a failed member reopened their streams at
+# once, the TLS handshakes would make their renewals time out.
+_WATCH_DEFERRAL = 3.0
 
 
 class Tenure:
@@ -356,6 +359,7 @@ class Session:
                 {"session": self.id},
                 deadline=math.inf,
                 until=(self.ended,),
+                deferral=_WATCH_DEFERRAL,
                 on_message=self._apply,
                 keepalive=min(self._ttl / 3, KEEPALIVE),
             )

@@ -107,6 +107,8 @@ class Request:
     # Whether retries send a `wait_ms` of 0, because the response extends a deadline that is approaching.
     waits_once: bool = False
     attempt_timeout: float = ATTEMPT_TIMEOUT
+    # How long each attempt waits for the current endpoint to serve another call first.
+    deferral: float = 0
     # Called before each attempt is sent.
     on_send: Callable[[], object] | None = None
     # Called with each message of a stream, until it returns True.
@@ -139,6 +141,8 @@ class Transport:
         self._index = 0
         # Fires when the client leaves the current endpoint.
         self._left = Signal()
+        # Set while the current endpoint has served a call since the last failover.
+        self._proven = Signal()
         self._failures: dict[Endpoint, str] = {}
         # Whether any endpoint has served a call under /v1/. After that, a bare 404 comes from a proxy.
         self._served = False
@@ -190,6 +194,8 @@ class Transport:
         hopeless: set[Endpoint] = set()
         rounds, reason = 0, ""
         while now() < deadline:
+            if request.deferral:
+                await wait_any(min(deadline, now() + request.deferral), self._proven)
             token = await self._authorize(request, deadline)
             if token is None or (postponed := await pool.reserve(deadline, timeout, request.latest)) is None:
                 break
@@ -222,7 +228,7 @@ class Transport:
                     hopeless.add(endpoint)
                     self._leave(endpoint, left, message)
                 elif verdict:
-                    pool.responded = now()
+                    self._note_response(pool, left)
                     raise verdict from None
                 elif reason in ("OVERLOADED", "SUPERSEDED"):
                     self._failures[endpoint] = message
@@ -233,7 +239,7 @@ class Transport:
                         raise (OutcomeUnknown if request.write else BatonError)(message, reason) from None
             else:
                 self._failures.pop(endpoint, None)
-                pool.responded = now()
+                self._note_response(pool, left)
                 return response
             finally:
                 pool.slots.release()
@@ -301,6 +307,11 @@ class Transport:
             raise
         return opened[0]
 
+    def _note_response(self, pool: Pool, left: Signal) -> None:
+        pool.responded = now()
+        if left is self._left:
+            self._proven._set()
+
     def _leave(self, endpoint: Endpoint, left: Signal, failure: str) -> None:
         """Records a failure and moves to the next endpoint, unless another call has already done so."""
         self._failures[endpoint] = failure
@@ -308,6 +319,7 @@ class Transport:
             log.info("endpoint %s failed: %s", endpoint, failure)
             self._index = (self._index + 1) % len(self._config.endpoints)
             self._left = Signal()
+            self._proven._clear()
             self._drop_idle()
             left._set()
 
