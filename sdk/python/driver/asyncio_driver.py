@@ -18,6 +18,11 @@ from protocol import Command, emit, reporting
 import baton
 
 
+def graceful_stop(command: Command) -> contextlib.AbstractContextManager[None]:
+    """Treats `cancel` as a success. A nested worker gets no `cancel`, so its cancellation stands for a loss."""
+    return contextlib.nullcontext() if "run" in command else contextlib.suppress(asyncio.CancelledError)
+
+
 class Driver:
     def __init__(self, client: baton.aio.Client) -> None:
         self.client = client
@@ -39,7 +44,7 @@ class Driver:
     async def execute(self, command: Command) -> None:
         with reporting(command) as fields:
             fields.update(await getattr(self, "op_" + command["op"])(command) or {})
-        del self.tasks[command["id"]]
+        self.tasks.pop(command["id"], None)
 
     def begin(self, command: Command, held: Any) -> int:
         number = next(protocol.work_numbers)
@@ -52,19 +57,18 @@ class Driver:
         signalled = False
         while True:
             try:
-                order = await self.inboxes[number].get()
+                return protocol.conclude(await self.await_finish(number), held)
             except asyncio.CancelledError:
                 if command.get("blind") or not held.lost.is_set():
                     raise
                 if not signalled:
                     emit(command, "signal", work=number)
                 signalled = True
-                continue
-            if order["op"] == "finish":
-                return protocol.conclude(order["outcome"], held)
-            with reporting(order):
-                async with self.client.lock(order["name"]):
-                    pass
+
+    async def await_finish(self, number: int) -> str:
+        while (order := await self.inboxes[number].get())["op"] == "nest":
+            await self.execute({**order, "op": order.get("run", "nest")})
+        return str(order["outcome"])
 
     async def own(self, command: Command, shard: baton.aio.Shard) -> None:
         number = self.begin(command, shard)
@@ -80,11 +84,15 @@ class Driver:
         try:
             while True:
                 try:
-                    return protocol.conclude((await self.inboxes[number].get())["outcome"], shard)
+                    return protocol.conclude(await self.await_finish(number), shard)
                 except asyncio.CancelledError:
                     cancelled.set()
         finally:
             reporter.cancel()
+
+    async def op_nest(self, command: Command) -> None:
+        async with self.client.lock(command["name"]):
+            pass
 
     async def op_lock(self, command: Command) -> None:
         async with self.client.lock(command["name"], timeout=protocol.timeout_of(command)) as held:
@@ -107,7 +115,8 @@ class Driver:
         self.holds[command["work"]].check()
 
     async def op_put(self, command: Command) -> None:
-        await self.holds[command["work"]].put(command["key"], command["value"])
+        with protocol.remembering_error(held := self.holds[command["work"]]):
+            await held.put(command["key"], command["value"])
 
     async def op_lead(self, command: Command) -> None:
         await self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])
@@ -116,11 +125,15 @@ class Driver:
         async for leader in self.client.election(command["name"]).observe():
             protocol.emit_leader(command, leader)
 
+    async def op_config(self, command: Command) -> None:
+        async for values in self.client.config(command["prefix"]):
+            emit(command, "config", values=values)
+
     async def op_push(self, command: Command) -> None:
         await self.client.queue(command["queue"]).push(command["payload"])
 
     async def op_work(self, command: Command) -> None:
-        with contextlib.suppress(asyncio.CancelledError):
+        with graceful_stop(command):
             await self.client.queue(command["queue"]).work(
                 lambda job: self.work(command, job),
                 concurrency=command["concurrency"],
@@ -129,7 +142,7 @@ class Driver:
             )
 
     async def op_shards(self, command: Command) -> None:
-        with contextlib.suppress(asyncio.CancelledError):
+        with graceful_stop(command):
             await self.client.shards(command["group"], count=command["count"]).run(
                 lambda shard: self.own(command, shard), worker_id=command["worker"], address=command["address"]
             )

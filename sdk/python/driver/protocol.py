@@ -17,6 +17,8 @@ import baton
 Command = dict[str, Any]
 
 work_numbers = itertools.count(1)
+# The error of each hold's last failed `put`.
+_put_errors: dict[object, baton.BatonError] = {}
 logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
 
 
@@ -68,10 +70,21 @@ def timeout_of(command: Command) -> float | None:
     return 0 if command.get("try") else command["timeout_ms"] / 1000 if "timeout_ms" in command else None
 
 
+@contextlib.contextmanager
+def remembering_error(held: Any) -> Iterator[None]:
+    try:
+        yield
+    except baton.BatonError as error:
+        _put_errors[held] = error
+        raise
+
+
 def conclude(outcome: str, held: Any) -> None:
     """Ends a work as `finish` asked."""
     if outcome == "fail":
         raise Failed("boom")
+    if outcome == "rethrow":
+        raise _put_errors[held]
     if outcome == "stop":
         held.check()
 

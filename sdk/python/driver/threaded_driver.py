@@ -44,7 +44,7 @@ class Driver:
     def read_commands(self) -> None:
         for line in sys.stdin:
             command = json.loads(line)
-            if command["op"] in ("work", "shards"):
+            if command.get("run", command["op"]) in ("work", "shards"):
                 self.workers[command["id"]] = queue.SimpleQueue()
             if command.get("cancellable"):
                 self.for_main.put(command)
@@ -69,11 +69,14 @@ class Driver:
         running = True
         if not command.get("blind"):
             held.on_lost(lambda: emit(command, "signal", work=number) if running else None)
-        while (order := self.inboxes[number].get())["op"] == "nest":
-            with reporting(order), self.client.lock(order["name"]):
-                pass
+        outcome = self.await_finish(number)
         running = False
-        protocol.conclude(order["outcome"], held)
+        protocol.conclude(outcome, held)
+
+    def await_finish(self, number: int) -> str:
+        while (order := self.inboxes[number].get())["op"] == "nest":
+            self.execute({**order, "op": order.get("run", "nest")})
+        return str(order["outcome"])
 
     def own(self, command: Command, shard: baton.Shard) -> None:
         number = self.begin(command, shard)
@@ -87,9 +90,13 @@ class Driver:
                     emit(command, event, work=number)
 
         threading.Thread(target=report, daemon=True).start()
-        order = self.inboxes[number].get()
+        outcome = self.await_finish(number)
         running = False
-        protocol.conclude(order["outcome"], shard)
+        protocol.conclude(outcome, shard)
+
+    def op_nest(self, command: Command) -> None:
+        with self.client.lock(command["name"]):
+            pass
 
     def op_lock(self, command: Command) -> None:
         try:
@@ -121,7 +128,8 @@ class Driver:
         self.holds[command["work"]].check()
 
     def op_put(self, command: Command) -> None:
-        self.holds[command["work"]].put(command["key"], command["value"])
+        with protocol.remembering_error(held := self.holds[command["work"]]):
+            held.put(command["key"], command["value"])
 
     def op_lead(self, command: Command) -> None:
         self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])
@@ -129,6 +137,10 @@ class Driver:
     def op_observe(self, command: Command) -> None:
         for leader in self.client.election(command["name"]).observe():
             protocol.emit_leader(command, leader)
+
+    def op_config(self, command: Command) -> None:
+        for values in self.client.config(command["prefix"]):
+            emit(command, "config", values=values)
 
     def op_push(self, command: Command) -> None:
         self.client.queue(command["queue"]).push(command["payload"])
