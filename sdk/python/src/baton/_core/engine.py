@@ -112,7 +112,7 @@ class Engine:
 
     def is_inside_work(self, work: Work) -> bool:
         """Returns whether an acquisition belongs to other work of this client, and so is served during a shutdown."""
-        return work.owner in self._work or any(map(self._has, work.outer))
+        return any(other.alive() for other in self._work.get(work.owner, ())) or any(map(self._has, work.outer))
 
     async def session(self, deadline: float, *until: Signal) -> Session:
         """Returns the current session, and opens one if there is none."""
@@ -228,7 +228,7 @@ class Engine:
         running: list[Work] = []
         for owned in self._work.values():
             busy = any(work.delays_shutdown() for work in owned)
-            running += (work for work in owned if busy or any(map(self._has, work.outer)))
+            running += (work for work in owned if (busy and work.alive()) or any(map(self._has, work.outer)))
         return running
 
     async def _close(self) -> None:

@@ -33,7 +33,7 @@ class Work:
         self.owner = owner
         # False for a bare hold, which encloses nothing.
         self.block = block
-        # Returns whether the owner of a bare hold still runs.
+        # Returns whether the owner of a bare hold still runs. A new thread can get the ID of one that has ended.
         self.alive = alive
         self.outer = open_blocks()
         self.is_open = False
