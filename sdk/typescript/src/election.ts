@@ -75,7 +75,10 @@ export class Election {
     return toLeader(places?.find((place) => place.holds));
   }
 
-  /** Yields the leader, or null while there is none: at once and after changes. May skip leaders. Goes back only after a cluster reset or restore. */
+  /**
+   * Yields the leader, or null while there is none: at once and after changes. May skip leaders. Goes back only after a cluster reset
+   * or restore.
+   */
   observe(options: SignalOptions = {}): View<Leader | null> {
     return new Feed(this.#core, `observer of election ${validate.show(this.name)}`, "/v1/election/observe", {
       election: this.name,
