@@ -13,6 +13,11 @@ import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
 export const DEADLINE_CHECK_INTERVAL = 1000;
 /** Pause after an error that the transport does not retry. */
 export const RETRY_PAUSE = 500;
+/**
+ * Maximum time for which the session's stream waits for a renewal after a failover. If all clients of a failed member reopened their
+ * streams at once, the TLS handshakes would make their renewals time out.
+ */
+const WATCH_DEFERRAL = 3000;
 const OPEN_PATH = "/v1/session/open";
 
 /** Work that relies on the session: a hold, a wait or a claimed job. */
@@ -196,6 +201,7 @@ export class Session {
       timeout: Infinity,
       signals: [this.ended],
       keepaliveInterval: Math.min(this.#ttl / 3, KEEPALIVE_INTERVAL),
+      deferral: WATCH_DEFERRAL,
       isBackground: true,
     };
     await this.#repeat("watch", async () => {

@@ -45,6 +45,8 @@ export interface CallOptions {
 
 export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground"> {
   keepaliveInterval?: number;
+  /** Maximum time for which each attempt first waits until the current endpoint has served another call. */
+  deferral?: number;
   /** Runs after each failed attempt, before the stream is reopened. */
   onBreak?: (error: unknown) => void;
 }
@@ -93,6 +95,8 @@ export class Transport {
   readonly #slots = new Slots(POOL_SIZE);
   readonly #closed = new AbortController();
   #route: Route;
+  /** Aborts once the current endpoint has served a call since the last failover. */
+  #proven = new AbortController();
   /** Undefined until the next login. Empty if none is needed. */
   #token: string | undefined;
   /** The most recent token, until the server rejects it for a renewal. */
@@ -209,6 +213,7 @@ export class Transport {
     const silenceTimeout = 2 * (options.keepaliveInterval ?? KEEPALIVE_INTERVAL) + ATTEMPT_TIMEOUT;
     let call = this.#start(path, body, options);
     for (;;) {
+      if (options.deferral) await sleep(Math.min(options.deferral, call.remaining()), [...call.signals, this.#proven.signal]);
       await this.#prepare(call);
       const attempt = this.#send(call, true, { "Grpc-Metadata-Hasleader": "true" });
       let isOpen = false;
@@ -285,8 +290,13 @@ export class Transport {
   }
 
   #onSuccess(call: Call, { route }: Attempt): void {
-    route.endpoint.lastFailure = undefined;
+    this.#onServed(route);
     this.#wasServed ||= call.path.startsWith("/v1/");
+  }
+
+  #onServed(route: Route): void {
+    route.endpoint.lastFailure = undefined;
+    if (route === this.#route && !this.#proven.signal.aborted) this.#proven.abort();
   }
 
   /** Handles a failed attempt: throws if the error is final, and otherwise fails over and backs off as needed. */
@@ -343,7 +353,7 @@ export class Transport {
       case "OVERLOADED":
         break;
       default:
-        route.endpoint.lastFailure = undefined;
+        this.#onServed(route);
         throw final();
     }
     call.lastReason = reason;
@@ -354,6 +364,7 @@ export class Transport {
   #leave(route: Route): void {
     if (route !== this.#route) return;
     this.#route = this.#routeTo(this.#endpoints.indexOf(route.endpoint) + 1);
+    if (this.#proven.signal.aborted) this.#proven = new AbortController();
     route.endpoint.reset();
     route.left.abort();
   }

@@ -81,6 +81,15 @@ test("a waiter outlasts an outage that is longer than the TTL and the call timeo
   assert.equal(await waiting, "granted");
 });
 
+test("after a failover, the session's stream reopens only once the endpoint has served a renewal", async (t) => {
+  const [first, second] = [await mock(t, (call) => call.forward()), await mock(t, (call) => call.forward())];
+  await (await connect(t, { endpoints: [first.endpoint, second.endpoint], ttl: 4000 })).locks.acquire(unique());
+  await until(() => first.calls.some((call) => call.path === WATCH && call.response.headersSent));
+  first.calls.find((call) => call.path === WATCH)?.response.destroy();
+  await until(() => second.calls.some((call) => call.path === WATCH));
+  assert.equal(second.calls[0]?.path, RENEW);
+});
+
 test("a session ID above 2^53 is sent back exactly", async (t) => {
   const session = "9223372036854775783";
   const responses: Record<string, object> = {
