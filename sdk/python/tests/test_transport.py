@@ -3,6 +3,7 @@
 import contextlib
 import http.server
 import itertools
+import socket
 import time
 
 import pytest
@@ -214,3 +215,18 @@ def test_close_ends_a_call_in_progress():
         pending = background(client.counter("c").get)
         client.close()
         assert isinstance(pending.exception(PATIENCE), baton.Closed)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_failover_tries_untried_addresses_and_then_the_oldest_failure(monkeypatch, scheme):
+    with dead_endpoint(silent=True) as first, dead_endpoint(silent=True) as second:
+        ports, dialed = [int(each.partition(":")[2]) for each in (first, second)], []
+        found = [socket.getaddrinfo("127.0.0.1", port, type=socket.SOCK_STREAM)[0] for port in ports]
+        connect = socket.socket.connect
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *arguments, **options: found)
+        monkeypatch.setattr(socket.socket, "connect", lambda sock, to: dialed.append(to[1]) or connect(sock, to))
+        with baton.Client(f"{scheme}://localhost", command_timeout=0.3) as client:
+            while len(dialed) < 4:
+                with pytest.raises(baton.Unavailable):
+                    client.counter("c").get()
+    assert dialed == ports * 2

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import socket
 import ssl
 import threading
 import weakref
+from collections.abc import Callable
 from typing import Any
 
 from ..errors import Invalid
 from .config import Config, Endpoint
+from .timing import now
+
+# One result of `getaddrinfo`.
+Address = tuple[Any, ...]
 
 _sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
@@ -37,30 +43,40 @@ class Dialer:
         self._config = config
         self._context: tuple[list[int], ssl.SSLContext] | None = None
         self._lookups: dict[Endpoint, asyncio.Future[list[Any] | OSError]] = {}
-        self._failures: dict[Any, int] = {}
+        # When each of an endpoint's current addresses last failed.
+        self._failed: dict[Endpoint, dict[Address, float]] = {endpoint: {} for endpoint in config.endpoints}
 
-    async def connect(self, endpoint: Endpoint) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def connect(
+        self, endpoint: Endpoint, on_address: Callable[[Address], object]
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Tries the addresses that never failed, then the oldest failures. Calls `on_address` before each try."""
         context = self._tls() if endpoint.tls else None
-        # Addresses that refused or timed out go last, so that one bad address does not hide a name's other ones.
-        *others, last = sorted(await self._resolve(endpoint), key=lambda found: self._failures.get(found[4], 0))
-        for found in others:
-            with contextlib.suppress(OSError):
-                return await self._open(found, endpoint, context)
+        found = await self._resolve(endpoint)
+        failed = self._failed[endpoint] = {each: self._failed[endpoint].get(each, -math.inf) for each in found}
+        *others, last = sorted(failed, key=lambda address: failed[address])
+        for address in others:
+            on_address(address)
+            try:
+                return await self._open(address, endpoint, context)
+            except OSError:
+                self.mark_failed(endpoint, address)
+        on_address(last)
         return await self._open(last, endpoint, context)
 
+    def mark_failed(self, endpoint: Endpoint, address: Address) -> None:
+        self._failed[endpoint][address] = now()
+
     async def _open(
-        self, found: Any, endpoint: Endpoint, context: ssl.SSLContext | None
+        self, address: Address, endpoint: Endpoint, context: ssl.SSLContext | None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        family, _, _, _, address = found
-        sock = socket.socket(family)
+        sock = socket.socket(address[0])
         _sockets.add(sock)
         try:
             sock.setblocking(False)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await asyncio.get_running_loop().sock_connect(sock, address)
+            await asyncio.get_running_loop().sock_connect(sock, address[4])
         except BaseException:
             sock.close()
-            self._failures[address] = self._failures.get(address, 0) + 1
             raise
         return await asyncio.open_connection(sock=sock, ssl=context, server_hostname=endpoint.host if context else None)
 

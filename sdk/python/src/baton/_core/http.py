@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Mapping
 
+from .dial import Address
 from .wire import Json
 
 _READ_SIZE = 1 << 16
@@ -21,7 +22,10 @@ _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})\b")
 class Connection:
     """Carries one request at a time. Every failure, including a malformed response, is an `OSError`."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, authority: str) -> None:
+    def __init__(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, authority: str, address: Address | None
+    ) -> None:
+        self.address = address
         self._reader = reader
         self._writer = writer
         self._authority = authority

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, Unavailable, Unsupported
 from . import wire
 from .config import Config, Endpoint
-from .dial import Dialer
+from .dial import Address, Dialer
 from .http import Connection
 from .timing import Expired, Interrupted, Signal, Slots, backoff, now, race, wait_any
 from .wire import Json
@@ -117,6 +117,8 @@ class Request:
     # Number of attempts that were sent and may have taken effect.
     in_doubt: int = 0
     timeouts: int = 0
+    # The address that the latest attempt used or was connecting to.
+    address: Address | None = None
 
 
 class _Refused(Exception):
@@ -212,9 +214,9 @@ class Transport:
                 request.timeouts += 1
                 # An attempt that had only the last moments of its call says nothing about the endpoint.
                 if now() < deadline or now() - began >= min(request.attempt_timeout, self._config.command_timeout / 2):
-                    self._leave(endpoint, left, "timed out")
+                    self._leave(endpoint, request.address, left, "timed out")
             except OSError as error:
-                self._leave(endpoint, left, _describe(error))
+                self._leave(endpoint, request.address, left, _describe(error))
                 if isinstance(error, ssl.SSLCertVerificationError):
                     hopeless.add(endpoint)
             except _Refused as refusal:
@@ -226,7 +228,7 @@ class Transport:
                     self._failures[endpoint] = message
                 elif reason == "UNSUPPORTED":
                     hopeless.add(endpoint)
-                    self._leave(endpoint, left, message)
+                    self._leave(endpoint, request.address, left, message)
                 elif verdict:
                     self._note_response(pool, left)
                     raise verdict from None
@@ -234,7 +236,7 @@ class Transport:
                     self._failures[endpoint] = message
                     tried.add(endpoint)
                 else:
-                    self._leave(endpoint, left, message)
+                    self._leave(endpoint, request.address, left, message)
                     if reason not in _RETRYABLE:
                         raise (OutcomeUnknown if request.write else BatonError)(message, reason) from None
             else:
@@ -270,11 +272,12 @@ class Transport:
         connection = None if request.on_message else pool.take(endpoint)
         while True:
             reused = connection is not None
+            request.address = connection.address if connection else None
             if connection is None:
                 timeout = growth * self._config.dial_timeout
                 if request.attempt_timeout < ATTEMPT_TIMEOUT:
                     timeout = min(timeout, growth * request.attempt_timeout)
-                connection = await self._connect(endpoint, min(deadline, now() + timeout), breakers)
+                connection = await self._connect(request, endpoint, min(deadline, now() + timeout), breakers)
             try:
                 limit = min(deadline, now() + request.wait + growth * request.attempt_timeout)
                 response = await race(_exchange(connection, request, headers, body, self._served), limit, *breakers)
@@ -293,11 +296,14 @@ class Transport:
                     pool.put(endpoint, connection)
             connection = None
 
-    async def _connect(self, endpoint: Endpoint, deadline: float, breakers: Sequence[Signal]) -> Connection:
+    async def _connect(
+        self, request: Request, endpoint: Endpoint, deadline: float, breakers: Sequence[Signal]
+    ) -> Connection:
         opened: list[Connection] = []
 
         async def dial() -> None:
-            opened.append(Connection(*await self._dialer.connect(endpoint), endpoint.authority))
+            streams = await self._dialer.connect(endpoint, lambda address: setattr(request, "address", address))
+            opened.append(Connection(*streams, endpoint.authority, request.address))
 
         try:
             await race(dial(), deadline, *breakers)
@@ -312,9 +318,11 @@ class Transport:
         if left is self._left:
             self._proven._set()
 
-    def _leave(self, endpoint: Endpoint, left: Signal, failure: str) -> None:
+    def _leave(self, endpoint: Endpoint, address: Address | None, left: Signal, failure: str) -> None:
         """Records a failure and moves to the next endpoint, unless another call has already done so."""
         self._failures[endpoint] = failure
+        if address:
+            self._dialer.mark_failed(endpoint, address)
         if left is self._left:
             log.info("endpoint %s failed: %s", endpoint, failure)
             self._index = (self._index + 1) % len(self._config.endpoints)
