@@ -1,7 +1,9 @@
 """The loss of an enclosing hold."""
 
+import contextlib
+
 import pytest
-from support import KINDS, PATIENCE, await_line, background, expire_session, run_under
+from support import KINDS, PATIENCE, await_line, background, expire_session, refusal, run_under
 
 import baton
 
@@ -30,3 +32,20 @@ def test_nested_waiter_does_not_rejoin_with_a_new_session(baton_server, client, 
     background(lambda: await_line(baton_server, name + "2", 2) and expire_session(baton_server, name))
     with pytest.raises(baton.Lost), client.lock(name), client.lock(name + "2", timeout=PATIENCE):
         pytest.fail("the nested block started")
+
+
+def test_nested_write_fails_after_an_unnoticed_forced_release(baton_server, proxy, other, name):
+    proxy.rules["/v1/session/watch"] = lambda request: refusal("OVERLOADED")
+    with baton.Client(proxy.endpoint) as client, contextlib.suppress(baton.Lost):
+        with client.lock(name) as outer, client.lock(name + "2") as inner:
+            baton_server.revoke(outer)
+            inner.put(name, "stale")
+    assert len(proxy.seen("/v3/kv/txn")) == 1
+    assert other.kv.get(name) is None
+
+
+def test_nested_write_survives_a_concurrent_release_of_the_enclosing_hold(proxy, name):
+    with baton.Client(proxy.endpoint) as client, client.lock(name) as outer, client.lock(name + "2") as inner:
+        proxy.once("/v3/kv/txn", lambda request: outer.release() or proxy.forward(request))
+        inner.put(name, "written")
+        assert client.kv.get(name).value == b"written"

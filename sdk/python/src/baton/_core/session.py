@@ -136,6 +136,12 @@ class Entry(Tenure):
         self.sent = False
         self._streamed = False
 
+    def fences(self) -> list[Entry]:
+        """Returns the holds that a fenced write compares: this one, and its session's unreleased enclosing ones."""
+        outer = (tenure for tenure in self._enclosure.tenures if tenure.session is self.session and not tenure.ended)
+        # A job claim has no key.
+        return [self, *(tenure for tenure in outer if isinstance(tenure, Entry))]
+
     def merge(self, status: Json, *, streamed: bool) -> None:
         """Applies a status. Responses and stream events arrive in any order, so the state only moves forward."""
         self.token = self.token or int(status.get("fencing_token", 0))

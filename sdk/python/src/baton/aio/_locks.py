@@ -66,15 +66,26 @@ class Hold:
         operations += [
             {"request_delete_range": {"key": wire.encode("key", key)}} for key in wire.many("delete", delete)
         ]
-        self.check()
-        fence = {"key": self._entry.key, "target": "CREATE", "result": "EQUAL", "create_revision": str(self.token)}
-        headers = {**request_id(), "Grpc-Metadata-Baton-Fencing-Token": str(self.token)}
-        request = Request("/v3/kv/txn", {"compare": [fence], "success": operations}, headers, write=True)
-        if not (await self._claimant.engine().send(request)).get("succeeded"):
-            message = f"the write was refused: {self._claimant} is no longer held with token {self.token}"
-            if not self._entry.ended:
-                self._entry.lose(Lost(message, "RELEASED"))
-            raise Lost(message, "RELEASED")
+        while True:
+            self.check()
+            fences = self._entry.fences()
+            compare = [
+                {"key": each.key, "target": "CREATE", "result": "EQUAL", "create_revision": str(each.token)}
+                for each in fences
+            ]
+            headers = {**request_id(), "Grpc-Metadata-Baton-Fencing-Token": str(self.token)}
+            request = Request("/v3/kv/txn", {"compare": compare, "success": operations}, headers, write=True)
+            if (await self._claimant.engine().send(request)).get("succeeded"):
+                return
+            # An enclosing hold that was released during the call is not a loss, so the write is retried without it.
+            if not any(each.ended for each in fences[1:]):
+                break
+        message = f"the write was refused: {self._claimant} is no longer held with token {self.token}"
+        if len(fences) > 1:
+            message += ", or an enclosing hold is lost"
+        if not self._entry.ended:
+            self._entry.lose(Lost(message, "RELEASED"))
+        raise Lost(message, "RELEASED")
 
     async def proclaim(self, value: str) -> None:
         """Changes the value that other clients see for this holder, such as a leader's address."""
