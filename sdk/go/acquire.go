@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -61,6 +62,7 @@ type acquisition struct {
 	fields     object
 	timeout    *time.Duration
 	invalid    error
+	enclosing  enclosure
 	// queued is set once the server has put the request into the wait queue.
 	queued bool
 }
@@ -83,16 +85,49 @@ func (a *acquisition) isTry() bool { return a.timeout != nil && *a.timeout <= 0 
 
 // hold returns a hold that outlives ctx.
 func (a *acquisition) hold(ctx context.Context) (*Hold, error) {
-	return a.acquire(ctx, context.WithoutCancel(ctx))
+	return a.begin(ctx, context.WithoutCancel(ctx), true)
 }
 
 // run holds the resource while work runs.
 func (a *acquisition) run(ctx context.Context, work func(context.Context, *Hold) error) error {
-	h, err := a.acquire(ctx, ctx)
+	h, err := a.begin(ctx, ctx, false)
 	if err != nil {
 		return err
 	}
 	return h.run(work)
+}
+
+// begin acquires a hold for the application, which Close then waits for.
+func (a *acquisition) begin(ctx, scope context.Context, bare bool) (*Hold, error) {
+	c, goroutine := a.c, goroutineID()
+	a.enclosing = enclosureOf(ctx)
+	waiting, unbind := a.enclosing.bound(ctx)
+	defer unbind()
+	// A shutdown serves only the acquisitions that running work may need.
+	if !c.activities.has(goroutine) && !slices.ContainsFunc(a.enclosing, func(o *ownership) bool { return o.s.t == c.t }) {
+		var cancel context.CancelFunc
+		waiting, cancel = alsoUntil(waiting, c.stopping)
+		defer cancel()
+	}
+	h, err := a.acquire(waiting, scope)
+	if err != nil {
+		if ctx.Err() == nil && errors.Is(err, ErrClosed) {
+			err = closedError()
+		}
+		return nil, a.enclosing.explain(err)
+	}
+	work := &activity{kind: a.kind, name: a.name, owned: &h.ownership, goroutine: goroutine, bare: bare}
+	if loss := a.enclosing.loss(); loss != nil {
+		err = loss
+	} else if !c.activities.begin(work) {
+		err = closedError()
+	}
+	if err != nil {
+		_ = h.release(withdrawTimeout)
+		return nil, err
+	}
+	h.endActivity = func() { c.activities.end(work) }
+	return h, nil
 }
 
 // acquire waits until ctx ends. The hold's context is a child of scope.
@@ -137,11 +172,14 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	if err := contextError(sending); err != nil {
 		return nil, err
 	}
+	if loss := a.enclosing.loss(); loss != nil {
+		return nil, loss
+	}
 	s, err := a.c.session(sending)
 	if err != nil {
 		return nil, err
 	}
-	h, parent := s.newHold(scope, a.kind, a.name)
+	h, parent := s.newHold(scope, a.enclosing, a.kind, a.name)
 	if h == nil {
 		return nil, errRejoin
 	}

@@ -31,9 +31,11 @@ type claim struct {
 
 // newClaim registers a claimed job. The caller must call forget.
 func (s *session) newClaim(ctx context.Context, id claimID, timeLimit time.Duration) *claim {
-	c := &claim{ownership: newOwnership(ctx, s), id: id, timeLimit: timeLimit, expiry: now().add(timeLimit)}
+	c, enclosing := &claim{id: id, timeLimit: timeLimit, expiry: now().add(timeLimit)}, enclosureOf(ctx)
+	c.expireLocked = c.enforceTimeLimitLocked
 	s.lock()
 	defer s.unlock()
+	c.initLocked(ctx, s, enclosing)
 	s.claims[id] = c
 	s.users++
 	if loss, ended := context.Cause(s.ctx).(*Error); ended {
@@ -49,14 +51,14 @@ func (c *claim) forget() {
 	c.s.leaveLocked()
 }
 
-func (c *claim) enforceTimeLimit() {
+func (c *claim) enforceTimeLimitLocked() {
 	if c.timeLimit > 0 && c.expiry.remaining() <= 0 {
-		c.exceedTimeLimit()
+		c.loseLocked(c.timeLimitLoss())
 	}
 }
 
-func (c *claim) exceedTimeLimit() {
-	c.lose(lostError(LossTimeLimit, fmt.Sprintf("the job exceeded its time limit of %v", c.timeLimit)))
+func (c *claim) timeLimitLoss() *Error {
+	return lostError(LossTimeLimit, fmt.Sprintf("the job exceeded its time limit of %v", c.timeLimit))
 }
 
 // reconcileClaimsLocked compares the server's list of claims with the registered ones.

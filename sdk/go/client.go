@@ -10,18 +10,17 @@ import (
 
 // Client is a connection to a Baton cluster. A process needs only one.
 type Client struct {
-	t     *transport
-	ttl   time.Duration
-	label string
+	t                 *transport
+	ttl, closeTimeout time.Duration
+	label             string
 
 	// stopping ends when Close begins.
-	stopping context.Context
-	stop     context.CancelCauseFunc
-	// work has the workers, candidates and registrations, and background has the sessions' goroutines.
-	work, background taskGroup
-	// callers has the goroutines that run the application's functions for Work and Lead.
-	callers   goroutineSet
-	closeOnce sync.Once
+	stopping   context.Context
+	stop       context.CancelCauseFunc
+	activities activities
+	// background has the sessions' goroutines.
+	background taskGroup
+	closeOnce  sync.Once
 
 	mu      sync.Mutex
 	closed  bool
@@ -46,22 +45,28 @@ func New(options Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{t: t, ttl: options.TTL, label: options.Label}
+	c := &Client{t: t, ttl: options.TTL, closeTimeout: options.CloseTimeout, label: options.Label}
+	c.activities.byGoroutine = map[string]map[*activity]bool{}
 	c.stopping, c.stop = context.WithCancelCause(context.Background())
 	return c, nil
 }
 
-// Close stops [Work] and [Client.Lead], and waits until their functions have returned. It then marks the remaining holds
-// as lost, releases them by closing the session, and closes all connections.
+// Close stops workers, candidates and registrations, and fails waiters with [ErrClosed]. It then keeps the session alive
+// while it waits for running work: callbacks, handlers, and each hold whose acquiring goroutine is still alive and has not
+// called Close. Running work can still use the client and acquire locks. Finally, Close marks the remaining holds as lost,
+// releases them by closing the session, and closes all connections.
 //
-// Called from one of these functions, Close returns at once and finishes in the background; a call from any other goroutine
+// The wait ends after [Options.CloseTimeout], or after a worker's [Grace] plus 1 s if that is longer. Close then signals the
+// loss to the work that still runs, logs a warning, releases only the other holds, and leaves the session to expire.
+//
+// Called from a callback or handler, Close returns at once and finishes in the background; a call from any other goroutine
 // waits for that. Such a function must therefore not wait for another goroutine that calls Close.
 //
 // Close returns an error if the cluster could not be told, in which case the holds expire after the TTL. Further calls
 // return nil.
 func (c *Client) Close() (err error) {
 	c.stop(closedError())
-	if c.callers.hasCurrent() {
+	if insideWork := c.activities.excuse(goroutineID()); insideWork {
 		go func() {
 			if err := c.Close(); err != nil {
 				c.t.log.Warn("baton: cannot close the session, so it will expire", "error", err)
@@ -69,21 +74,36 @@ func (c *Client) Close() (err error) {
 		}()
 		return nil
 	}
-	c.closeOnce.Do(func() {
-		c.work.close()
-
-		c.mu.Lock()
-		c.closed = true
-		s := c.current
-		c.mu.Unlock()
-		if s != nil {
-			s.end(closedLoss())
-			err = s.close()
-		}
-		c.t.close()
-		c.background.close()
-	})
+	c.closeOnce.Do(func() { err = c.shutDown() })
 	return err
+}
+
+// Closing returns a channel that is closed when [Client.Close] begins. A goroutine that keeps a hold indefinitely should
+// then release it, because Close waits for that.
+func (c *Client) Closing() <-chan struct{} { return c.stopping.Done() }
+
+func (c *Client) shutDown() error {
+	running := c.activities.drain(c.closeTimeout)
+	defer c.background.close()
+	defer c.t.close()
+	c.mu.Lock()
+	c.closed = true
+	s := c.current
+	c.mu.Unlock()
+	switch {
+	case s == nil:
+		return nil
+	case len(running) == 0:
+		s.end(closedLoss())
+		return s.close()
+	}
+	var names []string
+	for _, a := range running {
+		names = append(names, a.String())
+	}
+	slices.Sort(names)
+	c.t.log.Warn("baton: Close timed out, so the session is left to expire", "running", slices.Compact(names))
+	return s.abandon(running)
 }
 
 // String describes the client without its credentials.
@@ -95,15 +115,18 @@ func closedLoss() *Error {
 	return loss
 }
 
-// beginWork registers work that Close stops and waits for. The caller must call end.
-func (c *Client) beginWork(ctx context.Context) (_ context.Context, end func(), _ error) {
-	if !c.work.enter() {
+// beginLoop registers a worker, candidate or registration. The returned context also ends with Close, and with the loss of
+// an enclosing hold. The caller must call end.
+func (c *Client) beginLoop(ctx context.Context, loop *activity) (_ context.Context, end func(), _ error) {
+	if c.stopping.Err() != nil || !c.activities.begin(loop) {
 		return nil, nil, closedError()
 	}
+	ctx, unbind := enclosureOf(ctx).bound(ctx)
 	ctx, cancel := alsoUntil(ctx, c.stopping)
 	return ctx, func() {
 		cancel()
-		c.work.leave()
+		unbind()
+		c.activities.end(loop)
 	}, nil
 }
 

@@ -9,27 +9,27 @@ import (
 // Lead campaigns in an election and calls work while this client leads. Other clients see value, such as an address.
 //
 // If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work has returned. If work
-// returns while it still leads, Lead resigns and returns the result. Lead outlasts outages. It also ends with ctx, or with
-// [ErrClosed] when the client is closed.
+// returns while it still leads, Lead resigns and returns the result. Lead outlasts outages. It also ends with ctx, with
+// [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
 func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {
-	ctx, end, err := c.beginWork(ctx)
+	ctx, end, err := c.beginLoop(ctx, &activity{goroutine: goroutineID()})
 	if err != nil {
 		return err
 	}
 	defer end()
-	defer c.callers.addCurrent()()
+	enclosing := enclosureOf(ctx)
 	for failures := 0; ; failures++ {
-		h, err := c.Election(election).acquisition(value, nil).acquire(ctx, ctx)
+		h, err := c.Election(election).acquisition(value, nil).begin(ctx, ctx, false)
 		again := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrLost)
 		if err == nil {
 			err = h.run(work)
 			again, failures = h.Release(ctx) != nil, 0
 		}
 		if ctx.Err() != nil && (h == nil || again || errors.Is(err, ctx.Err())) {
-			return contextError(ctx)
+			return enclosing.explain(contextError(ctx))
 		}
-		if !again {
-			return err
+		if !again || enclosing.loss() != nil {
+			return enclosing.explain(err)
 		}
 		c.t.log.Warn("baton: campaigning again", "election", election, "error", err)
 		sleep(ctx, backoff(failures))

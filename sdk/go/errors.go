@@ -93,6 +93,17 @@ func lostError(code LossCode, message string) *Error {
 	return &Error{Kind: ErrLost, Code: code, Message: message}
 }
 
+// withLoss returns an error that matches both the result of some work and the loss that the work has suffered, if any.
+func withLoss(result, loss error) error {
+	switch {
+	case loss == nil, errors.Is(result, ErrLost):
+		return result
+	case result == nil:
+		return loss
+	}
+	return errors.Join(loss, result)
+}
+
 func closedError() *Error { return newError(ErrClosed, "the client is closed") }
 
 // detailsOf returns err as an [Error], or the zero value. It does not unwrap, because the cause of a caller's context can

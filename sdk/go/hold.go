@@ -1,8 +1,8 @@
 package baton
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"strings"
 	"sync"
 	"time"
@@ -21,6 +21,8 @@ type Hold struct {
 	releaseRequested chan struct{}
 	releaseOnce      sync.Once
 	releaseErr       error
+	// endActivity lets Close proceed without the hold. It is nil for the SDK's own holds.
+	endActivity func()
 
 	// The session's mutex guards these fields. The token and the key do not change after the grant.
 	held, exceedsLimit, draining bool
@@ -42,25 +44,25 @@ type holdStatus struct {
 	ExceedsLimit     bool `json:"exceeds_limit"`
 }
 
-// enclosingKey is the context key of a client's innermost hold.
-type enclosingKey struct{ t *transport }
-
-// newHold registers a hold under the next ID, and returns the ID of the hold that ctx carries. It returns nil if the
-// session has ended.
-func (s *session) newHold(ctx context.Context, kind, name string) (h *Hold, parent uint64) {
-	enclosing, _ := ctx.Value(enclosingKey{s.t}).(*Hold)
+// newHold registers a hold under the next ID, and returns the ID of the session's innermost enclosing hold. It returns nil
+// if the session has ended.
+func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name string) (h *Hold, parent uint64) {
 	h = &Hold{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}
 	s.lock()
 	defer s.unlock()
 	if s.ctx.Err() != nil {
 		return nil, 0
 	}
-	if enclosing != nil && enclosing.s == s && enclosing.ended == nil {
-		parent = enclosing.id
+	for _, o := range enclosing {
+		if o.s == s && o.ended == nil && o.hold != nil {
+			// A shard has no ID.
+			parent = cmp.Or(o.hold.id, parent)
+		}
 	}
 	s.lastID++
 	s.users++
-	h.id, h.ownership = s.lastID, newOwnership(context.WithValue(ctx, enclosingKey{s.t}, h), s)
+	h.id, h.hold = s.lastID, h
+	h.initLocked(ctx, s, enclosing)
 	s.holds[h.id] = h
 	return h, parent
 }
@@ -105,7 +107,7 @@ func (h *Hold) Token() int64 { return h.token }
 // error that matches [ErrLost].
 //
 // The context carries the hold. An acquisition that uses it is nested in this hold, so a cycle fails with [ErrDeadlock]
-// instead of hanging.
+// instead of hanging. If this hold is lost, nested acquisitions, holds, candidates and workers end with [ErrLost].
 func (h *Hold) Context() context.Context { return h.ctx }
 
 // Check returns an error that matches [ErrLost] if the hold is lost or released. It reads the clock, so it also fails
@@ -157,16 +159,24 @@ func (h *Hold) release(timeout time.Duration) error {
 		return loss
 	case reasonOf(err) == reasonSessionExpired:
 		// The session was revoked before its deadline, possibly during the work.
-		return context.Cause(h.s.ctx)
+		loss = context.Cause(h.s.ctx)
 	case err == nil && response.Lost != nil:
-		return response.Lost.toError()
+		loss = response.Lost.toError()
+	default:
+		return nil
 	}
-	return nil
+	// Nested holds can outlive this one.
+	h.forfeit(loss)
+	return loss
 }
 
 // forget removes the hold from its session.
 func (h *Hold) forget() {
 	h.cancel(nil)
+	h.unwatch()
+	if h.endActivity != nil {
+		defer h.endActivity()
+	}
 	h.s.lock()
 	defer h.s.unlock()
 	delete(h.s.holds, h.id)
@@ -175,15 +185,7 @@ func (h *Hold) forget() {
 
 // run calls work and then releases the hold, also after a panic.
 func (h *Hold) run(work func(context.Context, *Hold) error) (err error) {
-	defer func() {
-		switch loss := h.Release(h.ctx); {
-		case loss == nil, errors.Is(err, ErrLost):
-		case err == nil:
-			err = loss
-		default:
-			err = errors.Join(loss, err)
-		}
-	}()
+	defer func() { err = withLoss(err, h.Release(h.ctx)) }()
 	return work(h.ctx, h)
 }
 
@@ -203,25 +205,42 @@ func (h *Hold) Put(ctx context.Context, key string, value []byte) error {
 // Delete is [Hold.Write] with one [DeleteOp].
 func (h *Hold) Delete(ctx context.Context, key string) error { return h.Write(ctx, DeleteOp(key)) }
 
-// Write applies the operations in one transaction, provided that the hold still exists when the transaction commits.
-// Otherwise it writes nothing and fails with [ErrLost].
+// Write applies the operations in one transaction, provided that the hold and the client's enclosing holds still exist
+// when the transaction commits. Otherwise it writes nothing and fails with [ErrLost].
 //
 // A put under the name of the held lock or election, such as "orders/42/status" under "orders/42", fails with [ErrInvalid].
 func (h *Hold) Write(ctx context.Context, ops ...Op) error {
 	if err := h.checkOutsideWaitQueue(ops); err != nil {
 		return err
 	}
-	if err := h.Check(); err != nil {
-		return err
+	for {
+		if err := h.Check(); err != nil {
+			return err
+		}
+		fences := h.fences()
+		req := txnRequest(fences, ops)
+		req.fencingToken = h.token
+		var response txnResponse
+		if _, err := h.s.t.call(ctx, req, &response); err != nil || response.Succeeded {
+			return err
+		}
+		// An enclosing hold may have been released normally in the meantime, which calls for a retry without it.
+		if len(h.fences()) == len(fences) {
+			h.lose(lostError(LossReleased, "the fenced write was refused, because the hold or an enclosing one no longer exists"))
+			return h.Check()
+		}
 	}
-	req := txnRequest(object{"key": h.key, "target": "CREATE", "create_revision": h.token}, ops)
-	req.fencingToken = h.token
-	var response txnResponse
-	if _, err := h.s.t.call(ctx, req, &response); err != nil || response.Succeeded {
-		return err
+}
+
+// fences returns comparisons that succeed while the hold and the client's enclosing holds and shards exist.
+func (h *Hold) fences() []object {
+	var fences []object
+	for _, o := range append(h.enclosing.withoutReleased(), &h.ownership) {
+		if o.hold != nil && o.s.t == h.s.t {
+			fences = append(fences, object{"key": o.hold.key, "target": "CREATE", "create_revision": o.hold.token})
+		}
 	}
-	h.lose(lostError(LossReleased, "the fenced write was refused, because the hold no longer exists"))
-	return h.Check()
+	return fences
 }
 
 // checkOutsideWaitQueue rejects a key under the lock's name, which would count as a holder that never releases.

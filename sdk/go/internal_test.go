@@ -128,7 +128,7 @@ func TestSecretsAreNeverPrinted(t *testing.T) {
 func detachedHold() *Hold {
 	s := &session{deadline: now().add(time.Hour), holds: map[uint64]*Hold{}}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	h, _ := s.newHold(context.Background(), "lock", "a")
+	h, _ := s.newHold(context.Background(), nil, "lock", "a")
 	return h
 }
 

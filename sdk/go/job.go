@@ -32,7 +32,6 @@ func (j *Job[T]) Check() error {
 	if j.claim == nil {
 		return nil
 	}
-	j.claim.enforceTimeLimit()
 	return j.claim.check()
 }
 

@@ -48,13 +48,13 @@ func DeleteOp(key string) Op {
 
 type txnResponse struct{ Succeeded bool }
 
-// txnRequest returns a transaction that applies ops if the comparison finds equality.
-func txnRequest(comparison object, ops []Op) request {
+// txnRequest returns a transaction that applies ops if all comparisons find equality.
+func txnRequest(comparisons []object, ops []Op) request {
 	success := make([]object, len(ops))
 	for i, op := range ops {
 		success[i] = op.body
 	}
-	return request{path: "/v3/kv/txn", body: object{"compare": []object{comparison}, "success": success}, id: newRequestID()}
+	return request{path: "/v3/kv/txn", body: object{"compare": comparisons, "success": success}, id: newRequestID()}
 }
 
 // Get reads a key linearizably. It fails with [ErrNotFound] if the key does not exist.
@@ -88,7 +88,7 @@ func (c *Client) Delete(ctx context.Context, key string) (bool, error) {
 // CompareAndSwap sets a key if its [KeyValue.Revision] is still revision, and reports whether it did. The revision 0
 // requires that the key does not exist.
 func (c *Client) CompareAndSwap(ctx context.Context, key string, revision int64, value []byte) (bool, error) {
-	req := txnRequest(object{"key": []byte(key), "target": "MOD", "mod_revision": revision}, []Op{PutOp(key, value)})
+	req := txnRequest([]object{{"key": []byte(key), "target": "MOD", "mod_revision": revision}}, []Op{PutOp(key, value)})
 	var response txnResponse
 	_, err := c.t.call(ctx, req, &response)
 	return response.Succeeded, err

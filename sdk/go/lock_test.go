@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -136,6 +137,43 @@ func TestALossIsDetectedWithoutTheWatchStream(t *testing.T) {
 	isLost(t, writing.Put(ctx, "k", []byte("v")), baton.LossReleased)
 	is(t, context.Cause(writing.Context()), baton.ErrLost)
 	is(t, errorOf(c.Get(ctx, "k")), baton.ErrNotFound)
+}
+
+func TestAFencedWriteFailsAfterAnUnnoticedLossOfAnEnclosingHold(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.set("/v1/session/watch", hang)
+	c := p.client(t, baton.Options{})
+	outer := must(c.Lock(ctx, "a"))(t)
+	inner := must(c.Lock(outer.Context(), "b"))(t)
+	s.Revoke(outer)
+	is(t, inner.Put(ctx, "k", nil), baton.ErrLost)
+	is(t, errorOf(c.Get(ctx, "k")), baton.ErrNotFound)
+}
+
+func TestTheReleaseOfAnEnclosingHoldIsNotALoss(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	c := p.client(t, baton.Options{})
+	outer := must(c.Lock(ctx, "a"))(t)
+	inner := must(c.Lock(outer.Context(), "b"))(t)
+	p.once("/v3/kv/txn", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		_ = outer.Release(ctx)
+		forward.ServeHTTP(w, r)
+	})
+	ok(t, inner.Put(ctx, "k", nil))
+	ok(t, inner.Release(ctx))
+}
+
+func TestALossReachesAnotherClientsHoldThroughAReleasedOne(t *testing.T) {
+	ctx, s := start(t)
+	outer := must(s.Client.Lock(ctx, "a"))(t)
+	middle := must(s.Client.Lock(outer.Context(), "b"))(t)
+	inner := must(s.NewClient(baton.Options{}).Lock(middle.Context(), "c"))(t)
+	ok(t, middle.Release(ctx))
+	s.Revoke(outer)
+	receive(t, inner.Context().Done())
+	isLost(t, inner.Release(ctx), baton.LossReleased)
 }
 
 func TestNestingTheSameLockIsADeadlock(t *testing.T) {

@@ -36,7 +36,7 @@ type update struct {
 }
 
 func (m *Membership) start(ctx context.Context) error {
-	life, end, err := m.c.beginWork(context.Background())
+	life, end, err := m.c.beginLoop(context.Background(), &activity{})
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,9 @@ type Options struct {
 	// DialTimeout limits connecting and the TLS handshake (DIAL_TIMEOUT). The client also leaves an endpoint that does
 	// not respond in 1.5 s, and allows more time if all endpoints are slow. Default: Timeout.
 	DialTimeout time.Duration
+	// CloseTimeout limits how long [Client.Close] waits for running work (only BATON_CLOSE_TIMEOUT). A negative value, or 0
+	// in the variable, disables the wait. Default: 30 s.
+	CloseTimeout time.Duration
 
 	// CACert is the path of a PEM bundle for verifying the servers (CACERT). Default: the system's roots.
 	CACert string
@@ -90,11 +93,24 @@ func (o Options) resolve() (Options, error) {
 	if o.DialTimeout, err = o.resolveDuration("DialTimeout", o.DialTimeout, o.sharedName("DIAL_TIMEOUT"), o.Timeout); err != nil {
 		return o, err
 	}
+	if err := o.resolveCloseTimeout(); err != nil {
+		return o, err
+	}
 	if err := o.resolveTLS(); err != nil {
 		return o, err
 	}
 	err = o.resolveCredentials()
 	return o, err
+}
+
+func (o *Options) resolveCloseTimeout() (err error) {
+	const variable = "BATON_CLOSE_TIMEOUT"
+	if d, err := time.ParseDuration(o.getenv(variable)); o.CloseTimeout < 0 || o.CloseTimeout == 0 && err == nil && d == 0 {
+		o.CloseTimeout = 0
+		return nil
+	}
+	o.CloseTimeout, err = o.resolveDuration("CloseTimeout", o.CloseTimeout, variable, 30*time.Second)
+	return err
 }
 
 func (o *Options) resolveTLS() error {

@@ -2,18 +2,35 @@ package baton
 
 import "context"
 
-// ownership is the loss signal of a hold or of a job's claim. The session's mutex guards its state.
+// ownership is the loss signal of a hold, a job's claim or a shard. The session's mutex guards its state.
 type ownership struct {
-	s      *session
+	s *session
+	// ctx carries the ownership and its enclosure.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// ended is the loss or the release, whichever came first.
+	// forfeited ends only with a loss, and not with a dismissal, a release or the caller's context.
+	forfeited context.Context
+	forfeit   context.CancelCauseFunc
+
+	enclosing enclosure
+	unwatch   func()
+	// hold is nil for a claim.
+	hold *Hold
+	// expireLocked, if set, loses the ownership once a deadline of its own has passed.
+	expireLocked func()
+
+	// ended is the loss, the dismissal or the release, whichever came first.
 	ended *Error
+	// finished is set once the work is over, after which a loss does not count.
+	finished bool
 }
 
-func newOwnership(ctx context.Context, s *session) ownership {
-	ctx, cancel := context.WithCancelCause(ctx)
-	return ownership{s: s, ctx: ctx, cancel: cancel}
+// initLocked nests the ownership in an enclosure, which the caller reads before locking. The caller must call finish.
+func (o *ownership) initLocked(ctx context.Context, s *session, enclosing enclosure) {
+	o.s, o.enclosing = s, enclosing
+	o.ctx, o.cancel = context.WithCancelCause(enclosing.with(ctx, o))
+	o.forfeited, o.forfeit = context.WithCancelCause(context.Background())
+	o.unwatch = enclosing.watch(o.lose)
 }
 
 func (o *ownership) lose(loss *Error) {
@@ -23,14 +40,54 @@ func (o *ownership) lose(loss *Error) {
 }
 
 func (o *ownership) loseLocked(loss *Error) {
-	if o.ended == nil {
-		o.ended = loss
-		o.cancel(loss)
+	if !o.finished {
+		o.forfeit(loss)
+		o.dismissLocked(loss)
 	}
 }
 
-func (o *ownership) check() error {
+// dismiss tells the work to stop. The resource is still held, so nested holds are not lost.
+func (o *ownership) dismiss(signal *Error) {
 	o.s.lock()
+	defer o.s.unlock()
+	o.dismissLocked(signal)
+}
+
+func (o *ownership) dismissLocked(signal *Error) {
+	if o.ended == nil {
+		o.ended = signal
+		o.cancel(signal)
+	}
+}
+
+// lock locks the session, and applies each loss that has happened but may not have been signalled yet.
+func (o *ownership) lock() {
+	// Enclosing ownerships can belong to any session, so they are read first.
+	loss := o.enclosing.loss()
+	o.lockOwn()
+	if loss != nil {
+		o.loseLocked(loss)
+	}
+}
+
+// lockOwn is like lock, but ignores the enclosure.
+func (o *ownership) lockOwn() {
+	o.s.lock()
+	if o.expireLocked != nil {
+		o.expireLocked()
+	}
+}
+
+// state returns the ownership's own loss, and whether its work is over.
+func (o *ownership) state() (loss *Error, finished bool) {
+	o.lockOwn()
+	defer o.s.unlock()
+	loss, _ = context.Cause(o.forfeited).(*Error)
+	return loss, o.finished
+}
+
+func (o *ownership) check() error {
+	o.lock()
 	defer o.s.unlock()
 	return o.errLocked()
 }
@@ -42,14 +99,16 @@ func (o *ownership) errLocked() error {
 	return o.ended
 }
 
-// finish marks the end of the work, and returns the loss if there was one before.
+// finish marks the end of the work, and returns the loss or dismissal if there was one before.
 func (o *ownership) finish(end *Error) error {
-	o.s.lock()
+	o.lock()
 	defer o.s.unlock()
 	loss := o.errLocked()
 	if loss == nil {
 		o.ended = end
 	}
+	o.finished = true
+	o.unwatch()
 	// An orderly end is not a loss, so the context gets no special cause.
 	o.cancel(nil)
 	return loss

@@ -1,15 +1,17 @@
 package baton
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
 )
 
-// closeTimeout limits CloseSession. If the call fails, the session expires instead.
-const closeTimeout = 5 * time.Second
+// cleanupTimeout limits the last calls of a session. If they fail, the session expires instead.
+const cleanupTimeout = 5 * time.Second
 
 // watchDeferral limits how long the session's stream waits for a renewal after a failover. If all clients of a failed member
 // reopened their streams at once, the TLS handshakes would make their renewals time out.
@@ -134,12 +136,45 @@ func (s *session) closeIfUnusedLocked() {
 
 func (s *session) close() error {
 	s.closeOnce.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 		defer cancel()
 		req := request{path: "/v1/session/close", body: object{"session": s.id}, lane: laneRenewal}
 		_, s.closeErr = s.t.call(ctx, req, nil)
 	})
 	return s.closeErr
+}
+
+// abandon ends the session without closing it, and releases the holds that are not running.
+func (s *session) abandon(running map[*ownership]*activity) error {
+	s.lock()
+	ids := slices.Clone(s.unreleased)
+	for id, h := range s.holds {
+		if running[&h.ownership] == nil {
+			ids = append(ids, id)
+		}
+	}
+	s.endLocked(closedLoss())
+	s.unlock()
+	for o := range running {
+		o.lose(closedLoss())
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	results := make(chan error)
+	for _, id := range ids {
+		go func() {
+			_, err := s.t.call(ctx, s.releaseRequest(id), nil)
+			results <- err
+		}()
+	}
+	var failure error
+	for range ids {
+		if err := <-results; reasonOf(err) != reasonSessionExpired {
+			failure = cmp.Or(failure, err)
+		}
+	}
+	return failure
 }
 
 // call sends a call that is pointless after the session has ended, and ends the session if the server no longer has it.

@@ -3,6 +3,7 @@ package baton_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -162,6 +163,48 @@ func TestCloseLosesTheHoldsAndEndsAllCalls(t *testing.T) {
 	is(t, errorOf(c.Put(ctx, "k", nil)), baton.ErrClosed)
 	is(t, c.Lead(ctx, "e", "", nothing), baton.ErrClosed)
 	ok(t, c.Close())
+}
+
+func TestCloseWaitsOnlyForTheBareHoldsOfOtherLiveGoroutines(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(baton.Options{CloseTimeout: time.Hour})
+	ok(t, receive(t, async(func() error { return errorOf(c.Lock(ctx, "exited")) })))
+	acquired, proceed := make(chan struct{}), make(chan struct{})
+	request := async(func() error {
+		h, err := c.Lock(ctx, "live")
+		close(acquired)
+		if err != nil {
+			return err
+		}
+		<-proceed
+		return errors.Join(c.WithLock(ctx, "inner", nothing), h.Put(ctx, "k", nil), h.Release(ctx))
+	})
+	receive(t, acquired)
+	closed := async(func() error { return errors.Join(errorOf(c.Lock(ctx, "own")), c.Close()) })
+	receive(t, c.Closing())
+	is(t, receive(t, async(func() error { return errorOf(c.Lock(ctx, "late")) })), baton.ErrClosed)
+
+	close(proceed)
+	ok(t, receive(t, request))
+	ok(t, receive(t, closed))
+	equal(t, len(line(t, s, "exited"))+len(line(t, s, "own")), 0)
+}
+
+func TestCloseAbandonsAHungLeaderAtTheTimeout(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(baton.Options{CloseTimeout: -1, TTL: patience})
+	terms := make(chan *baton.Hold)
+	async(func() error {
+		return c.Lead(ctx, "e", "me", func(_ context.Context, h *baton.Hold) error {
+			terms <- h
+			<-ctx.Done()
+			return nil
+		})
+	})
+	term := receive(t, terms)
+	ok(t, c.Close())
+	is(t, term.Check(), baton.ErrLost)
+	equal(t, len(line(t, s, "e")), 1)
 }
 
 // clientGoroutines counts the goroutines of the SDK and of HTTP client connections.

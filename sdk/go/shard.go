@@ -32,9 +32,11 @@ type listedShard struct {
 	ReleaseRequested bool `json:"release_requested"`
 }
 
-func newShard(ctx context.Context, s *session, listed listedShard, deadline instant) *Shard {
-	hold := &Hold{ownership: newOwnership(ctx, s), name: listed.Shard, token: listed.Token, key: listed.Key}
+func newShardLocked(ctx context.Context, s *session, enclosing enclosure, listed listedShard, deadline instant) *Shard {
+	hold := &Hold{name: listed.Shard, token: listed.Token, key: listed.Key}
 	shard := &Shard{hold: hold, deadline: deadline, done: make(chan struct{})}
+	hold.hold, hold.expireLocked = hold, shard.expireLocked
+	hold.initLocked(ctx, s, enclosing)
 	shard.ctx, shard.cancel = context.WithCancelCause(hold.ctx)
 	return shard
 }
@@ -52,7 +54,7 @@ func (s *Shard) Ownership() context.Context { return s.hold.ctx }
 // Check returns an error that matches [ErrLost] if the ownership is unsafe, or [ErrHandoff] if the shard must move. It
 // reads the clock and does no IO.
 func (s *Shard) Check() error {
-	if err := s.loss(); err != nil {
+	if err := s.hold.Check(); err != nil {
 		return err
 	}
 	return context.Cause(s.ctx)
@@ -67,19 +69,7 @@ func (s *Shard) Put(ctx context.Context, key string, value []byte) error {
 func (s *Shard) Delete(ctx context.Context, key string) error { return s.Write(ctx, DeleteOp(key)) }
 
 // Write is a fenced write, like [Hold.Write]. During a handoff, pass [Shard.Ownership] as the context.
-func (s *Shard) Write(ctx context.Context, ops ...Op) error {
-	if err := s.loss(); err != nil {
-		return err
-	}
-	return s.hold.Write(ctx, ops...)
-}
-
-func (s *Shard) loss() error {
-	s.hold.s.lock()
-	defer s.hold.s.unlock()
-	s.expireLocked()
-	return s.hold.errLocked()
-}
+func (s *Shard) Write(ctx context.Context, ops ...Op) error { return s.hold.Write(ctx, ops...) }
 
 // expireLocked loses the ownership if its session has ended or its deadline has passed.
 func (s *Shard) expireLocked() {

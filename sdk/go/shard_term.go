@@ -162,7 +162,7 @@ func (t *shardTerm) apply(response shardSyncResponse, deadline instant) {
 			key := shardKey{each.Shard, each.Token}
 			shard, known := t.listed[key]
 			if !known {
-				shard = newShard(context.WithoutCancel(t.w.ctx), t.s, each, deadline)
+				shard = newShardLocked(context.WithoutCancel(t.w.ctx), t.s, t.w.enclosing, each, deadline)
 			}
 			if each.ReleaseRequested || t.leaving {
 				shard.handOff()

@@ -34,10 +34,11 @@ var shardWorkers sync.Map
 
 // shardRunner is one call of [ShardGroup.Run].
 type shardRunner struct {
-	g       *ShardGroup
-	worker  ShardWorker
-	handler func(context.Context, *Shard) error
-	log     *slog.Logger
+	g         *ShardGroup
+	worker    ShardWorker
+	handler   func(context.Context, *Shard) error
+	log       *slog.Logger
+	enclosing enclosure
 	// ctx ends when the worker begins to stop.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -54,12 +55,12 @@ type shardRunner struct {
 // panics without being asked to is logged, and its shard is granted again after a backoff.
 //
 // Run outlasts outages and session losses. When ctx ends or the client is closed, it hands off all shards and returns nil.
-// It fails with [ErrLost] if another worker with the same ID has replaced this one.
+// It fails with [ErrLost] if another worker with the same ID has replaced this one, or if ctx carries a hold that is lost.
 func (g *ShardGroup) Run(ctx context.Context, worker ShardWorker, handler func(context.Context, *Shard) error) error {
 	if handler == nil {
 		return newError(ErrInvalid, "the handler of shard group %q must not be nil", g.name)
 	}
-	ctx, end, err := g.c.beginWork(ctx)
+	ctx, end, err := g.c.beginLoop(ctx, &activity{})
 	if err != nil {
 		return err
 	}
@@ -73,6 +74,7 @@ func (g *ShardGroup) Run(ctx context.Context, worker ShardWorker, handler func(c
 	defer shardWorkers.Delete(identity)
 
 	w := &shardRunner{g: g, worker: worker, handler: handler, latest: map[string]*Shard{}, restartDelays: map[string]time.Duration{}}
+	w.enclosing = enclosureOf(ctx)
 	w.log = g.c.t.log.With("shard_group", g.name, "worker", worker.ID)
 	w.ctx, w.cancel = context.WithCancel(ctx)
 	defer w.cancel()
@@ -90,7 +92,7 @@ func (g *ShardGroup) Run(ctx context.Context, worker ShardWorker, handler func(c
 		}
 	}
 	terms.close()
-	return w.err
+	return w.enclosing.explain(w.err)
 }
 
 // stop ends the worker with an error.
@@ -152,11 +154,12 @@ func (w *shardRunner) dequeue(shard *Shard) {
 
 // handle runs the handler, and backs off if it ends without being asked to.
 func (w *shardRunner) handle(shard *Shard) {
-	if shard.Check() != nil || w.ctx.Err() != nil {
+	work := &activity{kind: "shard", name: w.g.name + "/" + shard.ID(), owned: &shard.hold.ownership, goroutine: goroutineID()}
+	if shard.Check() != nil || w.ctx.Err() != nil || !w.g.c.activities.begin(work) {
 		<-shard.ctx.Done()
 		return
 	}
-	defer w.g.c.callers.addCurrent()()
+	defer w.g.c.activities.end(work)
 	began := now()
 	err := errors.New("the handler has exited its goroutine")
 	defer func() {

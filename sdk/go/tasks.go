@@ -46,29 +46,29 @@ func (g *taskGroup) close() {
 	g.running.Wait()
 }
 
-// goroutineSet lets a function without a context, such as Close, tell whether it would wait for its own caller.
-type goroutineSet struct{ ids sync.Map }
-
-// addCurrent adds the calling goroutine until remove is called. Calls may be nested.
-func (s *goroutineSet) addCurrent() (remove func()) {
-	id := goroutineID()
-	_, nested := s.ids.LoadOrStore(id, nil)
-	return func() {
-		if !nested {
-			s.ids.Delete(id)
-		}
-	}
-}
-
-func (s *goroutineSet) hasCurrent() bool {
-	_, found := s.ids.Load(goroutineID())
-	return found
-}
-
 // goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has no accessor.
 func goroutineID() string {
 	var header [64]byte
 	return string(bytes.Fields(header[:runtime.Stack(header[:], false)])[1])
+}
+
+// liveGoroutines returns the IDs of all goroutines. It stops the world.
+func liveGoroutines() map[string]bool {
+	for size := 2048 * runtime.NumGoroutine(); ; size *= 4 {
+		stacks := make([]byte, size)
+		length := runtime.Stack(stacks, true)
+		if length == size {
+			continue
+		}
+		live := map[string]bool{}
+		for line := range bytes.Lines(stacks[:length]) {
+			if header, found := bytes.CutPrefix(line, []byte("goroutine ")); found {
+				id, _, _ := bytes.Cut(header, []byte(" "))
+				live[string(id)] = true
+			}
+		}
+		return live
+	}
 }
 
 // semaphore limits concurrency within the process. A context can interrupt the wait.

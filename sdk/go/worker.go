@@ -15,6 +15,8 @@ import (
 const (
 	defaultAttempts = 25
 	claimBatchMax   = 60
+	// giveUpTime is how long Close allows after the grace period for a handler to give up and for its job to be returned.
+	giveUpTime = time.Second
 )
 
 // A WorkOption configures [Work].
@@ -79,7 +81,8 @@ func checkNotNegative(name string, d time.Duration) error {
 // When ctx ends, Work claims nothing new and gives the handlers a [Grace] period. It then cancels their contexts, and
 // returns each job whose handler gives up with an error to the queue, without counting the attempt. Work returns after
 // all handlers have: with nil, with [ErrClosed] if the client was closed, or with an error that retrying does not fix,
-// such as [ErrDenied].
+// such as [ErrDenied]. If ctx carries a hold that is lost, Work signals the handlers at once, returns their jobs to the
+// queue, and fails with [ErrLost].
 func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *Job[T]) error, options ...WorkOption) error {
 	w := &worker{Queue: q, concurrency: 1, grace: 30 * time.Second}
 	w.handle = func(m wireJob, c *claim) error {
@@ -94,7 +97,8 @@ func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *J
 			return err
 		}
 	}
-	return w.run(ctx)
+	w.enclosing = enclosureOf(ctx)
+	return w.enclosing.explain(w.run(ctx))
 }
 
 type worker struct {
@@ -103,6 +107,7 @@ type worker struct {
 	concurrency, attempts int
 	grace, timeLimit      time.Duration
 	onError               func(error)
+	enclosing             enclosure
 
 	slots    semaphore
 	handlers sync.WaitGroup
@@ -112,12 +117,12 @@ type worker struct {
 }
 
 func (w *worker) run(ctx context.Context) error {
-	stopping, end, err := w.c.beginWork(ctx)
+	// The max guards against an overflow.
+	stopping, end, err := w.c.beginLoop(ctx, &activity{goroutine: goroutineID(), stopTime: max(w.grace, w.grace+giveUpTime)})
 	if err != nil {
 		return err
 	}
 	defer end()
-	defer w.c.callers.addCurrent()()
 	stopping, stop := context.WithCancel(stopping)
 	graceOver, endGrace := context.WithCancel(context.Background())
 	w.slots, w.graceOver = make(semaphore, w.concurrency), graceOver
@@ -136,7 +141,7 @@ func (w *worker) run(ctx context.Context) error {
 	w.handlers.Wait()
 	endGrace()
 	timer.Wait()
-	if err == nil && ctx.Err() == nil {
+	if err == nil && ctx.Err() == nil && w.c.stopping.Err() != nil {
 		return closedError()
 	}
 	return err
@@ -224,7 +229,9 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 	defer w.handlers.Done()
 	defer w.slots.release()
 	defer c.forget()
-	defer w.c.callers.addCurrent()()
+	work := &activity{kind: "job of queue", name: w.name, owned: &c.ownership, goroutine: goroutineID()}
+	begun := w.c.activities.begin(work)
+	defer w.c.activities.end(work)
 
 	// This result remains if the handler calls runtime.Goexit.
 	result := errors.New("the handler exited its goroutine")
@@ -232,19 +239,18 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 		if value := recover(); value != nil {
 			result = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
 		}
-		c.enforceTimeLimit()
 		w.conclude(c, result, c.finish(lostError(LossClaimEnded, "the handler has returned")))
 	}()
-	if stopping.Err() != nil {
-		c.lose(dismissal())
+	if !begun || stopping.Err() != nil {
+		c.dismiss(dismissal())
 	}
 	if loss := c.check(); loss != nil {
 		result = loss
 		return
 	}
-	defer context.AfterFunc(w.graceOver, func() { c.lose(dismissal()) })()
+	defer context.AfterFunc(w.graceOver, func() { c.dismiss(dismissal()) })()
 	if c.timeLimit > 0 {
-		defer time.AfterFunc(c.timeLimit, c.exceedTimeLimit).Stop()
+		defer time.AfterFunc(c.timeLimit, func() { c.lose(c.timeLimitLoss()) }).Stop()
 	}
 	result = w.handle(job, c)
 }
@@ -252,6 +258,9 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 // conclude acknowledges, fails or returns a job, given the handler's result and the signal that the handler got.
 func (w *worker) conclude(c *claim, result, signal error) {
 	switch code := detailsOf(signal).Code; {
+	case signal != nil && c.enclosing.loss() != nil && c.s.alive():
+		// The server still counts the job as claimed.
+		w.reportJob(c, c.s.settle(c.id, "return", object{}))
 	case code == LossTimeLimit:
 		w.fail(c, signal)
 	case signal != nil && code != LossClaimEnded:

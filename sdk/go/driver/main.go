@@ -9,11 +9,13 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"os"
 	"os/exec"
 	"runtime"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"baton.example/baton"
@@ -21,7 +23,7 @@ import (
 
 type command struct {
 	Op, Name, Outcome, Key, Value, Queue, Payload string
-	Group, Worker, Address                        string
+	Group, Worker, Address, Run, Prefix           string
 	ID, Work, Target, Concurrency, Count          int
 	Try, Blind, Linger                            bool
 	Timeout                                       *int `json:"timeout_ms"`
@@ -38,6 +40,10 @@ type work struct {
 	shard  *baton.Shard // nil for any other work
 	check  func() error
 	finish chan string
+	// nested has the commands to execute in the work's goroutine.
+	nested chan func()
+	// putErr is the error of the last failed put.
+	putErr atomic.Pointer[error]
 }
 
 type driver struct {
@@ -152,16 +158,22 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 		time.Sleep(milliseconds(c.Stall))
 		return d.work(c.Work).check()
 	case "put":
-		if shard := d.work(c.Work).shard; shard != nil {
-			return shard.Put(ctx, c.Key, []byte(c.Value))
-		}
-		return d.work(c.Work).hold.Put(ctx, c.Key, []byte(c.Value))
+		return d.work(c.Work).put(ctx, c)
 	case "nest":
-		return d.client.WithLock(d.work(c.Work).ctx, c.Name, func(context.Context, *baton.Hold) error { return nil })
+		return d.nest(d.work(c.Work), c, done)
 	case "lead":
 		return d.client.Lead(ctx, c.Name, c.Value, holdWork)
 	case "observe":
 		return d.observe(ctx, c)
+	case "config":
+		for config, err := range d.client.Config(ctx, c.Prefix) {
+			if err != nil {
+				return err
+			}
+			values := map[string]string{}
+			maps.Copy(values, config.Values)
+			d.emit(event{"id": c.ID, "event": "config", "values": values})
+		}
 	case "push":
 		_, err := d.client.Queue(c.Queue).Push(ctx, c.Payload)
 		return err
@@ -202,6 +214,35 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 	return nil
 }
 
+func (w *work) put(ctx context.Context, c command) (err error) {
+	if w.shard != nil {
+		err = w.shard.Put(ctx, c.Key, []byte(c.Value))
+	} else {
+		err = w.hold.Put(ctx, c.Key, []byte(c.Value))
+	}
+	if err != nil {
+		w.putErr.Store(&err)
+	}
+	return err
+}
+
+// nest executes a command in the goroutine and the context of a work.
+func (d *driver) nest(w *work, c command, done event) error {
+	ctx := w.ctx
+	if w.shard != nil {
+		ctx = w.shard.Ownership()
+	}
+	result := make(chan error)
+	w.nested <- func() {
+		if c.Op = c.Run; c.Op != "" {
+			result <- d.execute(ctx, c, done)
+		} else {
+			result <- d.client.WithLock(ctx, c.Name, func(context.Context, *baton.Hold) error { return nil })
+		}
+	}
+	return <-result
+}
+
 func (d *driver) observe(ctx context.Context, c command) error {
 	for leader, err := range d.client.Election(c.Name).Observe(ctx) {
 		if err != nil {
@@ -218,7 +259,7 @@ func (d *driver) observe(ctx context.Context, c command) error {
 
 // start numbers a work and announces it.
 func (d *driver) start(c command, w *work, token int64, started event) int {
-	w.finish = make(chan string, 1)
+	w.finish, w.nested = make(chan string, 1), make(chan func())
 	d.mu.Lock()
 	d.works = append(d.works, w)
 	number := len(d.works)
@@ -246,7 +287,12 @@ func (d *driver) run(c command, w *work, token int64, started event) error {
 		case <-lost:
 			d.emit(event{"id": c.ID, "event": "lost", "work": number})
 			lost = nil
+		case execute := <-w.nested:
+			execute()
 		case outcome := <-w.finish:
+			if outcome == "rethrow" {
+				return *w.putErr.Load()
+			}
 			return map[string]error{"ok": nil, "fail": errBoom, "stop": w.ctx.Err()}[outcome]
 		}
 	}

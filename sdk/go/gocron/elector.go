@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -18,6 +19,7 @@ var ErrNotLeader = errors.New("batongocron: not the leader")
 
 // Elector lets only the leader among several schedulers run jobs. Pass it to [gocron.WithDistributedElector].
 type Elector struct {
+	client   *baton.Client
 	election *baton.Election
 	value    string
 	stop     context.CancelFunc
@@ -26,6 +28,9 @@ type Elector struct {
 	mu   sync.Mutex
 	hold *baton.Hold // nil while campaigning
 	err  error       // why the last campaign failed
+	// jobs has the Done channel of each job that has been allowed to run. gocron reports the end of a run only to a locker,
+	// so a job counts as running until its scheduler stops or removes it.
+	jobs map[<-chan struct{}]bool
 }
 
 var _ gocron.Elector = (*Elector)(nil)
@@ -34,16 +39,31 @@ var _ gocron.Elector = (*Elector)(nil)
 // clients see value, such as the host name. The context limits only this call.
 //
 // The election has a leader when NewElector returns, so a job that starts immediately is not skipped by all schedulers.
+//
+// If the client is closed first, a leader allows no further runs, and [baton.Client.Close] waits until the scheduler's
+// Shutdown begins or the elector is closed.
 func NewElector(ctx context.Context, client *baton.Client, election, value string) (*Elector, error) {
 	name := "gocron/elections/" + escape(election)
-	e := &Elector{election: client.Election(name), value: value, stopped: make(chan struct{})}
-	hold, err := e.election.Campaign(ctx, value, baton.Timeout(0))
-	if err != nil && !errors.Is(err, baton.ErrBusy) {
+	e := &Elector{client: client, election: client.Election(name), value: value}
+	e.stopped, e.jobs = make(chan struct{}), map[<-chan struct{}]bool{}
+	life, stop := context.WithCancel(context.Background())
+	e.stop = stop
+	started := make(chan error)
+	go func() {
+		// A closing client waits for the goroutine that has acquired a hold, so this one must not be the caller's.
+		hold, err := e.election.Campaign(ctx, value, baton.Timeout(0))
+		if errors.Is(err, baton.ErrBusy) {
+			err = nil
+		}
+		e.hold = hold
+		if started <- err; err == nil {
+			e.run(life, hold)
+		}
+	}()
+	if err := <-started; err != nil {
+		stop()
 		return nil, err
 	}
-	e.hold = hold
-	ctx, e.stop = context.WithCancel(context.Background())
-	go e.run(ctx, hold)
 	return e, nil
 }
 
@@ -51,10 +71,7 @@ func (e *Elector) run(ctx context.Context, hold *baton.Hold) {
 	defer close(e.stopped)
 	for {
 		if hold != nil {
-			select {
-			case <-hold.Context().Done():
-			case <-ctx.Done():
-			}
+			e.keep(ctx, hold)
 			_ = hold.Release(ctx)
 		}
 		var err error
@@ -76,12 +93,35 @@ func (e *Elector) run(ctx context.Context, hold *baton.Hold) {
 	}
 }
 
+// keep blocks for as long as the elector should lead.
+func (e *Elector) keep(ctx context.Context, hold *baton.Hold) {
+	await := func(event <-chan struct{}) {
+		select {
+		case <-event:
+		case <-hold.Context().Done():
+		case <-ctx.Done():
+		}
+	}
+	await(e.client.Closing())
+	e.mu.Lock()
+	jobs := maps.Clone(e.jobs)
+	e.mu.Unlock()
+	for done := range jobs {
+		await(done)
+	}
+}
+
 // IsLeader returns nil while this process leads, and otherwise an error that matches [ErrNotLeader]. It does no IO, but
 // reads the clock like [baton.Hold.Check].
-func (e *Elector) IsLeader(context.Context) error {
+func (e *Elector) IsLeader(ctx context.Context) error {
 	e.mu.Lock()
+	defer e.mu.Unlock()
+	select {
+	case <-e.client.Closing():
+		return fmt.Errorf("%w: %w", ErrNotLeader, baton.ErrClosed)
+	default:
+	}
 	hold, err := e.hold, e.err
-	e.mu.Unlock()
 	if hold != nil {
 		err = hold.Check()
 	}
@@ -90,6 +130,14 @@ func (e *Elector) IsLeader(context.Context) error {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	case hold == nil:
 		return ErrNotLeader
+	}
+	if done := ctx.Done(); done != nil && !e.jobs[done] {
+		e.jobs[done] = true
+		context.AfterFunc(ctx, func() {
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			delete(e.jobs, done)
+		})
 	}
 	return nil
 }

@@ -182,6 +182,40 @@ func TestOnlyTheLeadersSchedulerRunsJobs(t *testing.T) {
 	}
 }
 
+func TestAClosingClientKeepsTheLockOrLeadershipOfARunningJob(t *testing.T) {
+	t.Parallel()
+	server := batontest.Start(t)
+	for _, name := range []string{"gocron/locks/app/orders%2F42", "gocron/elections/app"} {
+		client := server.NewClient(baton.Options{CloseTimeout: 100 * time.Millisecond, TTL: time.Minute})
+		option := gocron.WithDistributedLocker(NewLocker(client, "app", 0))
+		if strings.Contains(name, "elections") {
+			elector, err := NewElector(t.Context(), client, "app", "host")
+			ok(t, err)
+			option = gocron.WithDistributedElector(elector)
+		}
+		s := startScheduler(t, option, func() { <-t.Context().Done() })
+		eventually(t, "the job runs", func() bool { return s.runs.Load() > 0 })
+		ok(t, client.Close())
+		if _, err := server.Client.TryLock(t.Context(), name); !errors.Is(err, baton.ErrBusy) {
+			t.Errorf("%s: got %v, want ErrBusy", name, err)
+		}
+	}
+}
+
+func TestAClosingClientResignsOnceTheSchedulerHasStopped(t *testing.T) {
+	t.Parallel()
+	server := batontest.Start(t)
+	client := server.NewClient(baton.Options{TTL: time.Minute})
+	elector, err := NewElector(t.Context(), client, "app", "host")
+	ok(t, err)
+	s := startScheduler(t, gocron.WithDistributedElector(elector), func() {})
+	eventually(t, "the job runs", func() bool { return s.runs.Load() > 0 })
+	ok(t, s.Shutdown())
+	ok(t, client.Close())
+	_, err = server.Client.TryLock(t.Context(), "gocron/elections/app")
+	ok(t, err)
+}
+
 func FuzzEscape(f *testing.F) {
 	for _, seed := range []string{"", "%", "a/b", "a%2Fb", "\xff"} {
 		f.Add(seed)
