@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import inspect
 import sys
 import threading
 import time
@@ -193,3 +194,8 @@ def test_hold_acquired_through_wait_for_belongs_to_the_caller(run, name):
         await lock.release()
 
     run(test)
+
+
+@pytest.mark.parametrize("method", [baton.aio.Client.close, baton.aio.Lock.acquire, baton.aio.Lock.release])
+def test_frameworks_recognize_coroutine_functions(method):
+    assert inspect.iscoroutinefunction(method)

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Coroutine, Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from .._core import wire
 from .._core.claimant import Claimant
 from .._core.config import Options, load
 from .._core.engine import EngineRef
 from ..records import Capabilities
+from ._caller import calling_task
 from ._election import Election
 from ._keys import Keys
-from ._locks import Lock, ReadWriteLock, Semaphore, calling_task
+from ._locks import Lock, ReadWriteLock, Semaphore
 from ._primitives import Barrier, Counter, Latch, RateLimiter
 from ._queue import Queue
 from ._services import Group, Service
@@ -44,16 +44,13 @@ class Client:
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
 
-    def close(self) -> Coroutine[Any, Any, None]:
+    async def close(self) -> None:
         """Stops workers, candidates and waiters, waits for running work, and ends the session. Idempotent.
 
         Work that outlasts `close_timeout` gets the loss signal, and its holds expire with the session. From inside a
         block, callback or handler, only begins the shutdown, which finishes when that work ends.
         """
-        return self._close(calling_task())
-
-    async def _close(self, caller: object) -> None:
-        await self._engine().close(caller or asyncio.current_task())
+        await self._engine().close(calling_task())
 
     def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
         """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""

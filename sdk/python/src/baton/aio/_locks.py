@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import base64
 import sys
-from collections.abc import Coroutine, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from types import TracebackType
-from typing import Any
 
 from .._core import wire
 from .._core.claimant import Claimant, Ticket
@@ -17,6 +16,7 @@ from .._core.timing import Signal
 from .._core.transport import Request, request_id
 from ..errors import Busy, Invalid, Lost
 from ..records import Data
+from ._caller import calling_task
 
 
 class Hold:
@@ -167,12 +167,9 @@ class Lock:
     ) -> None:
         await self._blocks.pop(self._claimant.pick(asyncio.current_task(), block=True)).leave(raised)
 
-    def acquire(self, blocking: bool = True, timeout: float | None = None) -> Coroutine[Any, Any, bool]:
+    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
         """Acquires the lock, or returns False if it stays busy. A loss does not cancel the task: see `held`."""
-        return self._acquire(calling_task(), blocking, timeout)
-
-    async def _acquire(self, caller: asyncio.Task[Any] | None, blocking: bool, timeout: float | None) -> bool:
-        task = caller or asyncio.current_task()
+        task = calling_task()
         ticket = Ticket(task, block=False, alive=lambda: task is not None and not task.done())
         try:
             await self._claimant.take(ticket, self._claimant.timeout_for(blocking, timeout))
@@ -180,12 +177,9 @@ class Lock:
             return False
         return True
 
-    def release(self) -> Coroutine[Any, Any, None]:
+    async def release(self) -> None:
         """Undoes an `acquire`, and then raises `Lost` if the hold had been lost."""
-        return self._release(calling_task())
-
-    async def _release(self, caller: object) -> None:
-        if error := await self._claimant.give_back(self._claimant.pick(caller or asyncio.current_task(), block=False)):
+        if error := await self._claimant.give_back(self._claimant.pick(calling_task(), block=False)):
             raise error
 
     def locked(self) -> bool:
@@ -213,11 +207,6 @@ class ReadWriteLock:
     def __init__(self, engine: EngineRef, name: str, timeout: float | None, value: str) -> None:
         self.read = Lock(Claimant(engine, {"lock": name, "value": value, "read": True}, timeout))
         self.write = Lock(Claimant(engine, {"lock": name, "value": value}, timeout))
-
-
-def calling_task() -> asyncio.Task[Any] | None:
-    """Returns the task that creates a coroutine, which `shield` and Python 3.11's `wait_for` run in another task."""
-    return asyncio.current_task() if asyncio._get_running_loop() else None
 
 
 def hold_of(claimant: Claimant, owner: object) -> Hold:
