@@ -8,9 +8,11 @@ import (
 
 // Lead campaigns in an election and calls work while this client leads. Other clients see value, such as an address.
 //
-// If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work has returned. If work
-// returns while it still leads, Lead resigns and returns the result. Lead outlasts outages. It also ends with ctx, with
-// [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
+// If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work has returned. Lead outlasts
+// outages, so it also resigns and campaigns again if work fails with [ErrUnavailable] or [ErrOutcomeUnknown]. If work
+// returns anything else while it still leads, Lead resigns and returns the result.
+//
+// Lead also ends with ctx, with [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
 func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {
 	ctx, end, err := c.beginLoop(ctx, &activity{goroutine: goroutineID()})
 	if err != nil {
@@ -20,10 +22,14 @@ func (c *Client) Lead(ctx context.Context, election, value string, work func(con
 	enclosing := enclosureOf(ctx)
 	for failures := 0; ; failures++ {
 		h, err := c.Election(election).acquisition(value, nil).begin(ctx, ctx, false)
-		again := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrLost)
+		again := isOutage(err) || errors.Is(err, ErrLost)
 		if err == nil {
 			err = h.run(work)
 			again, failures = h.Release(ctx) != nil, 0
+			if isOutage(err) {
+				// The work may fail again at once, for example on a call to another cluster, so pause for 200 to 400 ms.
+				again, failures = true, 4
+			}
 		}
 		if ctx.Err() != nil && (h == nil || again || errors.Is(err, ctx.Err())) {
 			return enclosing.explain(contextError(ctx))

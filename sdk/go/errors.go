@@ -115,6 +115,10 @@ func detailsOf(err error) Error {
 	return Error{}
 }
 
+func isOutage(err error) bool {
+	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown)
+}
+
 func reasonOf(err error) string { return detailsOf(err).Reason }
 
 // contextError returns nil while ctx is alive, and then an error that matches both its error and its cause.
