@@ -20,7 +20,9 @@ interface Command {
   count: number;
   work: number;
   target: number;
-  outcome: "ok" | "fail" | "stop";
+  prefix: string;
+  outcome: "ok" | "fail" | "stop" | "rethrow";
+  run?: string;
   try?: boolean;
   blind?: boolean;
   linger?: boolean;
@@ -37,6 +39,7 @@ interface Work {
   subject: Hold | Job<string> | Shard;
   actions: Action[];
   wake?: () => void;
+  putError?: unknown;
 }
 
 class Failed extends Error {
@@ -96,6 +99,7 @@ async function runWork(command: Command, subject: Work["subject"]): Promise<void
 
 function finish(work: Work, outcome: Command["outcome"]): boolean {
   if (outcome === "fail") throw new Failed("boom");
+  if (outcome === "rethrow") throw work.putError;
   if (outcome === "stop") work.subject.signal.throwIfAborted();
   return true;
 }
@@ -122,12 +126,20 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       workOf(command).subject.check();
       break;
     case "put":
-      await hold().put(command.key, command.value);
+      try {
+        await hold().put(command.key, command.value);
+      } catch (error) {
+        workOf(command).putError = error;
+        throw error;
+      }
       break;
     case "nest":
       await new Promise((resolve, reject) => {
         enqueue(workOf(command), async () => {
-          await client.locks.request(name, () => undefined).then(resolve, reject);
+          const nested = command.run
+            ? execute(client, { ...command, op: command.run }, signal)
+            : client.locks.request(name, Boolean);
+          await nested.then(resolve, reject);
           return false;
         });
       });
@@ -139,6 +151,9 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       for await (const leader of client.election(name).observe({ signal })) {
         emit({ id, event: "leader", token: leader?.token.toString(), value: leader?.value });
       }
+      break;
+    case "config":
+      for await (const { values } of client.config(command.prefix).watch({ signal })) emit({ id, event: "config", values });
       break;
     case "push":
       await queue().push(command.payload);

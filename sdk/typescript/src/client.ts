@@ -90,8 +90,9 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Stops the workers and candidates and waits for their work, marks the remaining holds as lost, and closes the session. Watches
-   * end, and other pending calls reject with `Closed`. Idempotent. From a job handler or `Election.run` callback, only begins the closing.
+   * Stops the workers, candidates and waiters, waits for the running callbacks and handlers, and then releases the remaining holds.
+   * Work that outlasts `closeTimeout` gets the loss signal, and its holds expire with the session. Watches end, and other pending calls
+   * reject with `Closed`. Idempotent. From a callback or handler, only begins the shutdown, which finishes when that work has ended.
    */
   close(): Promise<void> {
     return this.#core.close();

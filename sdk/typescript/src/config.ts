@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import { isAborted, sleep } from "./async.js";
 import type { Core, SignalOptions } from "./core.js";
 import { messageOf } from "./errors.js";
-import { detached } from "./hold.js";
+import { detached } from "./tenure.js";
 import * as validate from "./validate.js";
 import { Feed, type View } from "./view.js";
 import { int64 } from "./wire.js";

@@ -1,11 +1,11 @@
 // The state that all features of one client share.
 
-import { AsyncLocalStorage } from "node:async_hooks";
-
-import { foreground } from "./async.js";
+import { Deferred, foreground, keepAlive, race, type Cleanup } from "./async.js";
+import { now } from "./clock.js";
 import { Closed } from "./errors.js";
 import { Sessions } from "./session.js";
 import type { Settings } from "./settings.js";
+import { enclosing, type Tenure } from "./tenure.js";
 import { Transport } from "./transport.js";
 import * as validate from "./validate.js";
 
@@ -24,8 +24,12 @@ export interface WaitOptions extends SignalOptions {
 /** @internal */
 export const WAIT_RULES = { signal: validate.signal, timeout: validate.timeout };
 
-/** The worker or candidate in whose callback the caller runs. */
-const currentTask = new AsyncLocalStorage<object>();
+/** A worker or candidate. */
+interface Task {
+  /** Returns the time that the task may take to stop, even beyond the close timeout. */
+  stopTimeout: () => number;
+  letExit: Cleanup;
+}
 
 /** @internal */
 export class Core {
@@ -34,40 +38,76 @@ export class Core {
   /** The latest `Acquire` in flight for each resource. */
   readonly joining = new Map<string, Promise<unknown>>();
   readonly #closing = new AbortController();
-  readonly #tasks = new Map<object | undefined, Promise<unknown>>();
-  #closed: Promise<void> | undefined;
+  readonly #closed = new Deferred();
+  readonly #tasks = new Set<Task>();
+  /** The tenures whose callbacks or handlers are in progress. */
+  readonly #running = new Set<Tenure>();
+  /** Wakes a shutdown when a task or running work ends. */
+  #progress: Deferred | undefined;
 
   constructor(readonly settings: Settings) {
     this.transport = new Transport(settings);
     this.sessions = new Sessions(this.transport, settings);
   }
 
-  /** Aborts with `Closed` when `close` is called. The client stays usable until its tasks have ended. */
+  /** Aborts with `Closed` when `close` is called. The client stays usable until its work has ended. */
   get closing(): AbortSignal {
     return this.#closing.signal;
   }
 
   /** Makes `close` wait for a worker or candidate, which must stop when `closing` aborts. */
-  track<T>(task: object, run: () => Promise<T>): Promise<T> {
-    const done = foreground(currentTask.run(task, run)).finally(() => this.#tasks.delete(task));
-    this.#tasks.set(task, done);
-    return done;
+  async track<T>(run: () => Promise<T>, stopTimeout = (): number => 0): Promise<T> {
+    const task = { stopTimeout, letExit: keepAlive() };
+    this.#tasks.add(task);
+    try {
+      return await run();
+    } finally {
+      task.letExit();
+      this.#tasks.delete(task);
+      this.#progress?.resolve();
+    }
   }
 
-  /** Whether the caller is a callback of `task`, and would wait for itself if it waited for the task. */
-  isCalledBy(task: object): boolean {
-    return currentTask.getStore() === task;
+  /** Runs a callback or handler under `tenure`, and makes `close` wait for it. */
+  async perform<T>(tenure: Tenure, work: () => T): Promise<Awaited<T>> {
+    this.#running.add(tenure);
+    tenure.isRunning = true;
+    try {
+      return await tenure.enclose(work);
+    } finally {
+      tenure.isRunning = false;
+      this.#running.delete(tenure);
+      this.#progress?.resolve();
+    }
+  }
+
+  /** Whether one of `tenures` is running work of this client. */
+  isRunning(tenures: readonly Tenure[]): boolean {
+    return tenures.some((tenure) => this.#running.has(tenure));
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#close();
-    return this.#tasks.has(currentTask.getStore()) ? Promise.resolve() : this.#closed;
+    if (!this.closing.aborted) {
+      this.#closing.abort(new Closed("the client is closed"));
+      void foreground(this.#close()).finally(this.#closed.resolve);
+    }
+    // Running work would wait for itself.
+    return this.isRunning(enclosing()) ? Promise.resolve() : this.#closed.promise;
   }
 
   async #close(): Promise<void> {
-    this.#closing.abort(new Closed("the client is closed"));
-    await Promise.allSettled(this.#tasks.values());
-    await this.sessions.close();
+    const began = now();
+    while (this.#tasks.size + this.#running.size > 0) {
+      const timeout = Math.max(this.settings.closeTimeout, ...[...this.#tasks].map((task) => task.stopTimeout()));
+      if (now() >= began + timeout) break;
+      await race((this.#progress = new Deferred()).promise, [], began + timeout - now());
+    }
+    if (this.#running.size > 0) {
+      const names = new Set([...this.#running].map((tenure) => tenure.description));
+      this.settings.warn(`close() timed out, so the session is left to expire; still running: ${[...names].join(", ")}`);
+    }
+    await this.sessions.close((tenure) => this.isRunning([tenure, ...tenure.acquiredIn]));
     this.transport.close();
+    for (const task of this.#tasks) task.letExit();
   }
 }

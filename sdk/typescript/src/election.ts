@@ -1,9 +1,10 @@
 import { isAborted, onAbort, sleep, type Signals } from "./async.js";
 import { WAIT_RULES, type Core, type SignalOptions, type WaitOptions } from "./core.js";
 import { isPermanent, Lost, messageOf } from "./errors.js";
-import { acquire, type Grant, type Request } from "./grant.js";
-import { enclosing, Hold, runUnder } from "./hold.js";
+import { acquire, type Grant, type Resource } from "./grant.js";
+import { acquireHold, Hold, runUnder } from "./hold.js";
 import { RETRY_PAUSE } from "./session.js";
+import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import { Feed, type View } from "./view.js";
 import { int64, type Place } from "./wire.js";
@@ -50,23 +51,22 @@ export class Election {
     validate.text(value, "value");
     validate.options<WaitOptions>(options, WAIT_RULES);
     if (callback !== undefined) validate.callable(callback, "callback");
-    const { timeout = Infinity, signal }: WaitOptions = options;
-    const grant = await this.#acquire(value, { timeout, signals: [signal], enclosing: callback ? enclosing() : [] });
+    const grant = await acquireHold(this.#core, this.#resource(value), options, callback ? "nested" : "bare");
     const leadership = new Leadership(this.#core, grant);
-    return callback ? runUnder(grant, leadership, callback) : leadership;
+    return callback ? runUnder(this.#core, grant, leadership, callback) : leadership;
   }
 
   /**
    * Runs `callback` whenever this client leads, and campaigns again after a loss, once the callback has settled. Settles like the
    * callback if that ends while the client still leads. Aborting `signal` or closing the client aborts the leadership's signal, waits
-   * for the callback, resigns and resolves with undefined.
+   * for the callback, resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
    */
   async run<T>(value: string, callback: Callback<T>, options: SignalOptions = {}): Promise<T | undefined> {
     validate.text(value, "value");
     validate.callable(callback, "callback");
     validate.options(options, { signal: validate.signal });
     this.#core.closing.throwIfAborted();
-    return this.#core.track({}, () => this.#run(value, callback, [options.signal, this.#core.closing]));
+    return this.#core.track(() => this.#run(value, callback, [options.signal, this.#core.closing]));
   }
 
   /** Returns the current leader, or null if there is none. */
@@ -85,17 +85,19 @@ export class Election {
     }).view(options, leaders);
   }
 
-  #acquire(value: string, request: Request): Promise<Grant> {
-    return acquire(this.#core, { kind: "election", name: this.name, fields: { value } }, request);
+  #resource(value: string): Resource {
+    return { kind: "election", name: this.name, fields: { value } };
   }
 
-  async #run<T>(value: string, callback: Callback<T>, signals: Signals): Promise<T | undefined> {
+  async #run<T>(value: string, callback: Callback<T>, stopSignals: Signals): Promise<T | undefined> {
+    const outer = enclosing();
+    const signals = [...stopSignals, ...Tenure.lossSignals(outer)];
     const warn = (problem: string, error: unknown): void =>
       this.#core.settings.warn(`election ${validate.show(this.name)}: ${problem}: ${messageOf(error)}`);
     while (!isAborted(signals)) {
       let grant: Grant;
       try {
-        grant = await this.#acquire(value, { timeout: Infinity, signals, outlastsOutage: true });
+        grant = await acquire(this.#core, this.#resource(value), { timeout: Infinity, signals, outlastsOutage: true });
       } catch (error) {
         if (isAborted(signals)) break;
         if (isPermanent(error)) throw error;
@@ -104,10 +106,9 @@ export class Election {
         continue;
       }
       const stopping = new Lost("RELEASED", "the candidate is stopping");
-      const unsubscribe = onAbort(signals, () => grant.lose(stopping));
+      const unsubscribe = onAbort(stopSignals, () => grant.dismiss(stopping));
       try {
-        if (!grant.wasLost) return await runUnder(grant, new Leadership(this.#core, grant), callback);
-        await grant.release(this.#core.settings.commandTimeout);
+        return await runUnder(this.#core, grant, new Leadership(this.#core, grant), callback);
       } catch (error) {
         // Work that is told to stop fails in many ways, so any error after a loss is only logged.
         if (!grant.wasLost) throw error;
@@ -116,6 +117,8 @@ export class Election {
         unsubscribe();
       }
     }
+    const loss = Tenure.lossOf(outer);
+    if (loss) throw loss;
     return undefined;
   }
 }

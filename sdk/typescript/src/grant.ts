@@ -1,10 +1,21 @@
 // The protocol of one hold: joining the wait queue, waiting, and releasing.
 
-import { Deferred, foreground, keepAlive, race, throwIfAborted, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import {
+  Deferred,
+  foreground,
+  isAborted,
+  keepAlive,
+  race,
+  throwIfAborted,
+  TIMED_OUT,
+  type Cleanup,
+  type Signals,
+} from "./async.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Busy, Conflict, Deadlock, hasReason, Lost, Unavailable } from "./errors.js";
 import type { Session, TrackedHold } from "./session.js";
+import { Tenure } from "./tenure.js";
 import { ATTEMPT_TIMEOUT } from "./transport.js";
 import { show } from "./validate.js";
 import { int64, toLost, type HoldStatus } from "./wire.js";
@@ -25,15 +36,16 @@ export interface Request {
   /** 0 tries once. */
   timeout: number;
   signals: Signals;
-  /** The enclosing holds, innermost first. */
-  enclosing?: readonly Grant[];
+  /** The enclosing work that waits for this request, innermost first. */
+  enclosing?: readonly Tenure[];
   /** Whether to wait for an unreachable cluster until `timeout`, as a request does once it has been queued. */
   outlastsOutage?: boolean;
 }
 
 /** A hold in one session, from its request to its release. */
-export class Grant implements TrackedHold {
+export class Grant extends Tenure implements TrackedHold {
   readonly id: bigint;
+  /** Aborts with a loss or a dismissal. */
   readonly lost = new AbortController();
   readonly releaseRequested = new AbortController();
   token = 0n;
@@ -50,10 +62,15 @@ export class Grant implements TrackedHold {
   #hasStreamedStatus = false;
 
   constructor(
-    readonly session: Session,
+    session: Session,
     readonly resource: Resource,
   ) {
+    super(session);
     this.id = session.addHold(this);
+  }
+
+  get description(): string {
+    return describe(this.resource);
   }
 
   get wasLost(): boolean {
@@ -61,12 +78,13 @@ export class Grant implements TrackedHold {
   }
 
   update(status: HoldStatus, isStreamed: boolean): void {
-    if (this.#lost || this.#released) return;
+    if (this.isEnded) return;
     if (status.state === "LOST") {
       const loss = toLost(status.lost);
       if (loss.code === "SESSION_EXPIRED") this.session.end(loss);
       return this.lose(loss);
     }
+    if (this.#lost) return;
     if (status.release_requested) this.releaseRequested.abort(status.release_requested.reason ?? "");
     if (status.state === "HELD") {
       this.token = int64(status.fencing_token);
@@ -82,8 +100,8 @@ export class Grant implements TrackedHold {
     }
   }
 
-  lose(error: Lost): void {
-    if (this.#lost || this.#released) return;
+  dismiss(error: Lost): void {
+    if (this.#lost || this.isEnded) return;
     this.#lost = error;
     this.#letExit?.();
     this.decided.resolve(error);
@@ -92,8 +110,8 @@ export class Grant implements TrackedHold {
 
   /** Reads the clock, and returns the reason why the hold is unsafe, if it is. */
   loss(): Lost | undefined {
-    this.session.isAlive();
-    return this.#lost ?? (this.#released && new Lost("RELEASED", `${describe(this.resource)} was released`));
+    this.refresh();
+    return this.#lost ?? (this.#released && new Lost("RELEASED", `${this.description} was released`));
   }
 
   check(): void {
@@ -104,7 +122,7 @@ export class Grant implements TrackedHold {
   /** Releases the hold, and returns its loss if it was lost at any time. Never rejects. See `CallOptions` for `latest`. */
   release(timeout: number, latest = -Infinity): Promise<Lost | undefined> {
     if (this.#released) return this.#released.then(() => undefined);
-    this.session.isAlive();
+    this.end();
     this.#letExit?.();
     return (this.#released = this.session.releaseHold(this.id, timeout, latest).then((reported) => (this.#lost ??= reported)));
   }
@@ -134,6 +152,12 @@ export async function acquire(core: Core, resource: Resource, request: Request):
     if (request.timeout > 0 && now() >= deadline) throw busy(resource, request);
     outlastsOutage = true;
   }
+}
+
+/** Returns the ID of the innermost enclosing hold, for deadlock detection. */
+function parentIn(session: Session, enclosing: readonly Tenure[] = []): bigint | undefined {
+  const outer = enclosing.find((tenure) => tenure.isHandler || (tenure.session === session && !tenure.isEnded));
+  return outer instanceof Grant && !outer.isHandler ? outer.id : undefined;
 }
 
 function busy(resource: Resource, { timeout }: Request): Busy {
@@ -186,7 +210,7 @@ async function join(core: Core, resource: Resource, request: Request, deadline: 
       id: grant.id,
       [resource.kind]: resource.name,
       no_wait: request.timeout === 0 || undefined,
-      parent: request.enclosing?.find((outer) => outer.session === session && !outer.loss())?.id,
+      parent: parentIn(session, request.enclosing),
       ...resource.fields,
     };
     const attempts = { count: 0 };
@@ -203,7 +227,8 @@ async function join(core: Core, resource: Resource, request: Request, deadline: 
         deadline = Math.max(deadline, Math.min(now() + core.settings.commandTimeout, latest));
         continue;
       }
-      session.endIfExpired(error);
+      // The reason of a signal may be the expiry of another session.
+      if (!isAborted(request.signals)) session.endIfExpired(error);
       if (attempts.count === 0) session.removeHold(grant.id);
       else await grant.release(error instanceof Unavailable ? 0 : EXCHANGE_TIMEOUT_MIN);
       // The timeout can elapse while the request waits behind other calls of this client.

@@ -1,16 +1,17 @@
 // A hold as the application sees it, and the scope of a callback that runs under one.
 
-import { AsyncLocalStorage } from "node:async_hooks";
-
-import type { Core } from "./core.js";
+import type { Core, WaitOptions } from "./core.js";
 import { Invalid, Lost } from "./errors.js";
-import { describe, type Grant } from "./grant.js";
+import { acquire, describe, Grant, type Resource } from "./grant.js";
 import { keyField, putFields, type Response, type Value } from "./kv.js";
+import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import { int64 } from "./wire.js";
 
 /** One operation of a fenced write. */
 export type Write = { put: string; value: Value } | { delete: string };
+
+type FencedResponse = Response & { responses?: { response_range?: { kvs?: { create_revision?: string }[] } }[] };
 
 /** An acquired lock, leadership or set of permits. */
 export class Hold implements AsyncDisposable {
@@ -50,17 +51,29 @@ export class Hold implements AsyncDisposable {
     return this.write([{ delete: key }]);
   }
 
-  /** Applies several writes atomically if the hold still exists, and otherwise rejects with `Lost`. Returns their revision. */
+  /**
+   * Applies several writes atomically if the hold and this client's enclosing holds still exist, and otherwise rejects with `Lost`.
+   * Returns their revision.
+   */
   async write(writes: readonly Write[]): Promise<bigint> {
     validate.listOf(validate.rule("{ put, value } or { delete }", validate.isObject))(writes, "writes");
     const success = writes.map((write) => this.#operation(write));
-    this.check();
-    const body = { compare: [{ key: this.#grant.key, target: "CREATE", create_revision: this.token }], success };
-    const response = await this.#core.transport.write<Response>("/v3/kv/txn", body, { fencingToken: this.token });
-    if (response.succeeded) return int64(response.header?.revision);
-    const lost = new Lost("RELEASED", `the fenced write was refused: ${describe(this.#grant.resource)} is no longer held`);
-    this.#grant.lose(lost);
-    throw lost;
+    // A refusal is retried only if an enclosing hold was released normally during the write.
+    for (;;) {
+      this.check();
+      const outer = this.#grant.enclosing.filter((tenure) => tenure instanceof Grant);
+      const fences = [this.#grant, ...outer.filter((grant) => grant.session === this.#grant.session && !grant.isEnded)];
+      const compare = fences.map(({ key, token }) => ({ key, target: "CREATE", create_revision: token }));
+      const failure = fences.length > 1 ? fences.map(({ key }) => ({ request_range: { key, keys_only: true } })) : undefined;
+      const body = { compare, success, failure };
+      const response = await this.#core.transport.write<FencedResponse>("/v3/kv/txn", body, { fencingToken: this.token });
+      if (response.succeeded) return int64(response.header?.revision);
+      const found = response.responses?.map((each) => int64(each.response_range?.kvs?.[0]?.create_revision));
+      const missing = fences.filter((grant, index) => found?.[index] !== grant.token);
+      for (const grant of missing.length > 0 ? missing : [this.#grant]) {
+        grant.lose(new Lost("RELEASED", `the fenced write was refused: ${grant.description} is no longer held`));
+      }
+    }
   }
 
   /** Changes the value that other clients see for this holder, such as a leader's address. */
@@ -102,30 +115,37 @@ export class Hold implements AsyncDisposable {
   }
 }
 
-const scope = new AsyncLocalStorage<readonly Grant[]>();
-
-/**
- * Runs `callback` outside the enclosing holds. A lock request inside a hold's callback counts as something that the callback waits
- * for, so requesting the same lock rejects with `Deadlock`. Wrap work that the callback starts but does not await.
- */
-export function detached<T>(callback: () => T): T {
-  return scope.getStore() ? scope.run([], callback) : callback();
+/** @internal Acquires a lock, permits or one term. A `nested` request is for a callback, and depends on the work around the caller. */
+export async function acquireHold(core: Core, resource: Resource, options: WaitOptions, form: Form): Promise<Grant> {
+  const callers = enclosing();
+  const outer = form === "nested" ? callers : [];
+  const signals = [options.signal, ...Tenure.lossSignals(outer), core.isRunning(callers) ? undefined : core.closing];
+  const grant = await acquire(core, resource, { timeout: options.timeout ?? Infinity, signals, enclosing: outer });
+  if (form === "bare") grant.acquiredIn = callers;
+  return grant;
 }
 
-/** @internal Returns the holds whose callbacks enclose the caller, innermost first. */
-export function enclosing(): readonly Grant[] {
-  return scope.getStore()?.filter((grant) => !grant.loss()) ?? [];
-}
+/** @internal */
+export type Form = "nested" | "bare";
 
 /** @internal Runs `callback` under a hold, and releases the hold once the callback has settled. */
-export async function runUnder<H extends Hold, T>(grant: Grant, hold: H, callback: (hold: H) => T | PromiseLike<T>): Promise<T> {
-  let result: T;
-  try {
-    result = await scope.run([grant, ...enclosing()], callback, hold);
-  } catch (error) {
-    await hold.release().catch(() => undefined);
-    throw error;
-  }
-  await hold.release();
-  return result;
+export function runUnder<H extends Hold, T>(
+  core: Core,
+  grant: Grant,
+  hold: H,
+  callback: (hold: H) => T | PromiseLike<T>,
+): Promise<T> {
+  grant.dependOn(enclosing());
+  return core.perform(grant, async () => {
+    let result: T;
+    try {
+      hold.signal.throwIfAborted();
+      result = await callback(hold);
+    } catch (error) {
+      await hold.release().catch(() => undefined);
+      throw error;
+    }
+    await hold.release();
+    return result;
+  });
 }

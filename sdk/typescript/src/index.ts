@@ -32,7 +32,7 @@ export {
   Unsupported,
   type LostCode,
 } from "./errors.js";
-export { detached, type Hold, type Write } from "./hold.js";
+export type { Hold, Write } from "./hold.js";
 export { JobFailed, type Encoding, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
 export type { KeyValue, KeyValueStore, Value } from "./kv.js";
 export type { LockOptions, Lock, LockInfo, LockManager, LockMode, LockSnapshot } from "./locks.js";
@@ -45,5 +45,6 @@ export type { Shard } from "./shard.js";
 export { shardOf } from "./shard-group.js";
 export type { ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo } from "./shard-group.js";
 export type { ShardHandler, ShardWorkerOptions } from "./shard-worker.js";
+export { detached } from "./tenure.js";
 export type { View } from "./view.js";
 export type { Handler, Worker, WorkerOptions } from "./worker.js";

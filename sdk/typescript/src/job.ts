@@ -5,6 +5,7 @@ import { Stopwatch } from "./clock.js";
 import { Invalid, Lost, messageOf } from "./errors.js";
 import type { Value } from "./kv.js";
 import type { Session, TrackedClaim } from "./session.js";
+import { Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import * as wire from "./wire.js";
 
@@ -78,7 +79,8 @@ export class JobInfo<T> {
 }
 
 /** @internal A claim on a job, until its handler has returned. */
-export class Claim implements TrackedClaim {
+export class Claim extends Tenure implements TrackedClaim {
+  override readonly isHandler = true;
   readonly id: string;
   readonly token: bigint;
   /** Tells the handler to stop: on a loss, or after the grace period of a stopping worker. */
@@ -87,15 +89,14 @@ export class Claim implements TrackedClaim {
   readonly #age = new Stopwatch();
   readonly #timeLimit: number;
   readonly #cancelTimer: Cleanup;
-  #lost: Lost | undefined;
-  #isFinished = false;
 
   constructor(
-    readonly session: Session,
+    session: Session,
     readonly queue: string,
     job: wire.Job,
     timeLimit: number,
   ) {
+    super(session);
     this.id = job.id ?? "";
     this.token = wire.int64(job.fencing_token);
     this.#timeLimit = timeLimit;
@@ -103,29 +104,29 @@ export class Claim implements TrackedClaim {
     session.addClaim(this);
   }
 
-  lose(error: Lost): void {
-    if (this.#lost || this.#isFinished) return;
-    this.#lost = error;
-    this.stop.abort(error);
+  get description(): string {
+    return `job ${this.id} of queue ${validate.show(this.queue)}`;
   }
 
   /** Reads the clock, and returns the reason why the claim is unsafe, if it is. */
   loss(): Lost | undefined {
-    if (this.session.isAlive() && this.#age.elapsed() >= this.#timeLimit) this.#exceedTimeLimit();
-    return this.#lost ?? (this.#isFinished ? new Lost("CLAIM_ENDED", `the handler of job ${this.id} has returned`) : undefined);
+    return this.refresh() ?? (this.isEnded ? new Lost("CLAIM_ENDED", `the handler of job ${this.id} has returned`) : undefined);
   }
 
   /** Asks the handler to give up. The claim stays valid, so the handler may still finish the job. */
-  dismiss(): void {
-    this.stop.abort(new Lost("CLAIM_ENDED", "the worker is stopping"));
+  dismiss(error: Lost): void {
+    this.stop.abort(error);
   }
 
   /** Records that the handler has returned, and returns the loss if there was one. */
   finish(): Lost | undefined {
-    const loss = this.loss();
-    this.#isFinished = true;
+    this.end();
     this.#cancelTimer();
-    return loss;
+    return this.refresh();
+  }
+
+  protected override checkDeadline(): void {
+    if (this.session.isAlive() && this.#age.elapsed() >= this.#timeLimit) this.#exceedTimeLimit();
   }
 
   #exceedTimeLimit(): void {

@@ -3,8 +3,8 @@
 import { race } from "./async.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Busy } from "./errors.js";
-import { acquire, describe, type Grant, type Resource } from "./grant.js";
-import { enclosing, Hold, runUnder } from "./hold.js";
+import { describe, type Grant, type Resource } from "./grant.js";
+import { acquireHold, Hold, runUnder, type Form } from "./hold.js";
 import * as validate from "./validate.js";
 import { int64, type Place } from "./wire.js";
 
@@ -77,16 +77,16 @@ export class LockManager {
     if (typeof callback !== "function") throw new TypeError(`invalid callback ${validate.show(callback)}: must be a function`);
     validate.nonEmpty(name, "lock name");
     if (name.startsWith("-")) throw notSupported(`invalid lock name ${validate.show(name)}: Web Locks reserves the prefix "-"`);
-    const grant = await this.#acquire(name, options, enclosing());
-    return grant ? runUnder(grant, new Lock(this.#core, grant, options.mode), callback) : callback(null);
+    const grant = await this.#acquire(name, options, "nested");
+    return grant ? runUnder(this.#core, grant, new Lock(this.#core, grant, options.mode), callback) : callback(null);
   }
 
-  /** Acquires the lock, for `await using` or an explicit `release`. Deadlock detection treats the hold as independent of others. */
+  /** Acquires the lock, for `await using` or an explicit `release`. The hold is not nested in the holds around the caller. */
   acquire(name: string, options?: Waiting): Promise<Lock>;
   acquire(name: string, options: LockOptions): Promise<Lock | null>;
   async acquire(name: string, options: LockOptions = {}): Promise<Lock | null> {
     validate.nonEmpty(name, "lock name");
-    const grant = await this.#acquire(name, options, []);
+    const grant = await this.#acquire(name, options, "bare");
     return grant && new Lock(this.#core, grant, options.mode);
   }
 
@@ -107,12 +107,12 @@ export class LockManager {
     return { held: places.filter((p) => p.holds).map(toInfo), pending: places.filter((p) => !p.holds).map(toInfo) };
   }
 
-  async #acquire(name: string, options: LockOptions, enclosing: readonly Grant[]): Promise<Grant | null> {
+  async #acquire(name: string, options: LockOptions, form: Form): Promise<Grant | null> {
     checkOptions(options);
     const { mode, also, value, ifAvailable, signal, timeout = ifAvailable ? 0 : Infinity } = options;
     const resource: Resource = { kind: "lock", name, fields: { read: mode === "shared" || undefined, also, value } };
     try {
-      return await acquire(this.#core, resource, { timeout, signals: [signal], enclosing });
+      return await acquireHold(this.#core, resource, { timeout, signal }, form);
     } catch (error) {
       if (ifAvailable && error instanceof Busy) return null;
       throw error;

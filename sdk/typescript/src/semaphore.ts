@@ -1,6 +1,6 @@
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
-import { acquire, type Grant } from "./grant.js";
-import { enclosing, Hold, runUnder } from "./hold.js";
+import type { Grant } from "./grant.js";
+import { acquireHold, Hold, runUnder, type Form } from "./hold.js";
 import * as validate from "./validate.js";
 
 export interface SemaphoreOptions {
@@ -38,13 +38,13 @@ export class Semaphore {
   async request<T>(...args: [Callback<T>] | [PermitOptions, Callback<T>]): Promise<T> {
     const [options, callback] = args.length === 1 ? [{}, args[0]] : args;
     validate.callable(callback, "callback");
-    const grant = await this.#acquire(options, enclosing());
-    return runUnder(grant, new Hold(this.#core, grant), callback);
+    const grant = await this.#acquire(options, "nested");
+    return runUnder(this.#core, grant, new Hold(this.#core, grant), callback);
   }
 
   /** Acquires permits, for `await using` or an explicit `release`. */
   async acquire(options: PermitOptions = {}): Promise<Hold> {
-    return new Hold(this.#core, await this.#acquire(options, []));
+    return new Hold(this.#core, await this.#acquire(options, "bare"));
   }
 
   /** Sets the total number of permits. Lowering it does not revoke permits that are held. */
@@ -53,10 +53,10 @@ export class Semaphore {
     await this.#core.transport.write("/v1/semaphore/limit", { semaphore: this.name, limit });
   }
 
-  #acquire(options: PermitOptions, enclosing: readonly Grant[]): Promise<Grant> {
+  #acquire(options: PermitOptions, form: Form): Promise<Grant> {
     validate.options(options, { ...WAIT_RULES, permits: validate.integer(1), value: validate.text });
-    const { permits, value, signal, timeout = Infinity } = options;
+    const { permits, value } = options;
     const fields = { permits, value, limit: this.#limit };
-    return acquire(this.#core, { kind: "semaphore", name: this.name, fields }, { timeout, signals: [signal], enclosing });
+    return acquireHold(this.#core, { kind: "semaphore", name: this.name, fields }, options, form);
   }
 }

@@ -6,6 +6,7 @@ import { after, foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals }
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import type { Settings } from "./settings.js";
+import type { Tenure } from "./tenure.js";
 import { ATTEMPT_TIMEOUT, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
 import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
 
@@ -20,16 +21,11 @@ export const RETRY_PAUSE = 500;
 const WATCH_DEFERRAL = 3000;
 const OPEN_PATH = "/v1/session/open";
 
-/** Work that relies on the session: a hold, a wait or a claimed job. */
-export interface Dependent {
-  lose(error: Lost): void;
-}
-
-export interface TrackedHold extends Dependent {
+export interface TrackedHold extends Tenure {
   update(status: HoldStatus, isStreamed: boolean): void;
 }
 
-export interface TrackedClaim extends Dependent {
+export interface TrackedClaim extends Tenure {
   readonly queue: string;
   readonly id: string;
   readonly token: bigint;
@@ -158,10 +154,21 @@ export class Session {
 
   /** Closes the session on the server, which releases everything. Never rejects, since the session expires anyway. */
   close(): Promise<void> {
-    const options = { isBackground: true, isUrgent: true, timeout: Math.min(this.#ttl, 3 * ATTEMPT_TIMEOUT) };
     return (this.#closing ??= this.#transport
-      .call("/v1/session/close", { session: this.id }, options)
+      .call("/v1/session/close", { session: this.id }, this.#closeOptions())
       .then(this.#onClosed, this.#onClosed));
+  }
+
+  /** Closes the session, unless work still uses a hold or claim. In that case, releases only the other holds. Never rejects. */
+  async closeExcept(isInUse: (tenure: Tenure) => boolean): Promise<void> {
+    if (![...this.#holds.values(), ...this.#claims.values()].some(isInUse)) return this.close();
+    const unused = [...this.#holds].filter(([, hold]) => !isInUse(hold)).map(([id]) => id);
+    const options = { ...this.#closeOptions(), isUrgent: false };
+    await Promise.allSettled([...unused, ...this.#undelivered].map((id) => this.#sendRelease(id, options)));
+  }
+
+  #closeOptions(): CallOptions {
+    return { isBackground: true, isUrgent: true, timeout: Math.min(this.#ttl, 3 * ATTEMPT_TIMEOUT) };
   }
 
   #closeIfUnused(): void {
@@ -299,11 +306,11 @@ export class Sessions {
     }
   }
 
-  /** Marks all holds as lost, and closes the sessions on the server. */
-  async close(): Promise<void> {
+  /** Marks all holds as lost, and closes the sessions on the server. A session with a tenure that is in use expires instead. */
+  async close(isInUse: (tenure: Tenure) => boolean): Promise<void> {
     this.#closed.abort(new Closed("the client is closed"));
     this.#current?.end(new Lost("SESSION_EXPIRED", "the client was closed"));
-    await foreground(Promise.all([...this.#unclosed].map((session) => session.close())));
+    await Promise.all([...this.#unclosed].map((session) => session.closeExcept(isInUse)));
   }
 
   async #open(): Promise<void> {

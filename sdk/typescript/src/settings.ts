@@ -36,6 +36,8 @@ export interface ClientOptions {
   dialTimeout?: number | undefined;
   /** Timeout for a non-blocking call, including its retries. Default: 10 s. */
   commandTimeout?: number | undefined;
+  /** Maximum time for which `close` waits for running callbacks and handlers. May be 0. Default: 30 s. */
+  closeTimeout?: number | undefined;
   /** Default: `console`. */
   logger?: Logger | undefined;
 }
@@ -56,6 +58,7 @@ export interface Settings {
   token: string | undefined;
   dialTimeout: number;
   commandTimeout: number;
+  closeTimeout: number;
   warn: (message: string) => void;
 }
 
@@ -79,6 +82,7 @@ export function resolveSettings(given: ClientOptions): Settings {
     authJwtToken: validate.secret,
     dialTimeout: validate.millis(1),
     commandTimeout: validate.millis(1),
+    closeTimeout: validate.millis(0),
     logger: validate.rule("an object with a warn method", (v) => validate.isObject(v) && typeof v.warn === "function"),
   });
   const tls = resolveTls(given);
@@ -95,6 +99,8 @@ export function resolveSettings(given: ClientOptions): Settings {
     token,
     dialTimeout: given.dialTimeout ?? variable("DIAL_TIMEOUT", parseDuration) ?? 1500,
     commandTimeout: given.commandTimeout ?? variable("COMMAND_TIMEOUT", parseDuration) ?? 10_000,
+    closeTimeout:
+      given.closeTimeout ?? variable("CLOSE_TIMEOUT", (value, field) => parseDuration(value, field, true), ["BATON_"]) ?? 30_000,
     warn: (message) => {
       try {
         logger.warn(`baton: ${message}`);
@@ -171,14 +177,17 @@ function parseEndpoint(endpoint: string, isTls: boolean): URL {
 }
 
 /** Parses a Go duration into milliseconds. */
-function parseDuration(value: string, field: string): number {
+function parseDuration(value: string, field: string, allowsZero = false): number {
   let total = 0;
   const rest = value.replace(DURATION_PART, (_, amount: string, unit: string) => {
     total += Number(amount) * (UNITS[unit] ?? NaN);
     return "";
   });
-  const isValid = rest === "" && total > 0 && total <= validate.UINT32_MAX;
-  validate.rule("a positive duration such as 2s or 1m30s, of at most 49 days", () => isValid)(value, field);
+  const isValid = (rest === "" || value === "0") && (allowsZero || total > 0) && total <= validate.UINT32_MAX;
+  validate.rule(`a ${allowsZero ? "non-negative" : "positive"} duration such as 2s or 1m30s, of at most 49 days`, () => isValid)(
+    value,
+    field,
+  );
   return Math.ceil(total);
 }
 

@@ -121,7 +121,8 @@ export class ShardGroup {
 
   /**
    * Joins the group, and calls `handler` concurrently for each shard that the worker owns. Outlasts outages and session losses.
-   * When `signal` aborts or the client is closed, hands off all shards and resolves. Rejects with `Lost` if the worker is replaced.
+   * When `signal` aborts or the client is closed, hands off all shards and resolves. Rejects with `Lost` if the worker is replaced,
+   * or an enclosing hold is lost.
    */
   async run(handler: ShardHandler, options: ShardWorkerOptions = {}): Promise<void> {
     const prepare = (): Promise<object> =>

@@ -57,7 +57,9 @@ export class ShardSync {
   async run(onFailure: (error: unknown) => void): Promise<void> {
     await this.#sync().catch(onFailure);
     this.#cancelTimer?.();
-    for (const { grant } of this.#listed.values()) grant.lose(new Lost("RENEWAL_FAILED", "the ownership cannot be extended"));
+    for (const ownership of this.#listed.values()) {
+      ownership.lose(new Lost("RENEWAL_FAILED", "the ownership cannot be extended"));
+    }
     await Promise.all(this.#unfinished);
   }
 
@@ -99,7 +101,9 @@ export class ShardSync {
         this.#listed.set(key, ownership);
         gone.delete(key);
       }
-      for (const { grant, shard } of gone.values()) grant.lose(new Lost("REVOKED", `the server has revoked shard ${show(shard)}`));
+      for (const ownership of gone.values()) {
+        ownership.lose(new Lost("REVOKED", `the server has revoked shard ${show(ownership.shard)}`));
+      }
     }
     for (const ownership of this.#listed.values()) ownership.extend(extension);
     this.#watchDeadline(extension);
@@ -116,8 +120,8 @@ export class ShardSync {
 
   #start(ownership: Ownership): Ownership {
     const finished = this.own(ownership).then(async () => {
-      ownership.end();
-      this.#unreleased.push({ shard: ownership.shard, fencing_token: ownership.grant.token });
+      ownership.finish();
+      this.#unreleased.push({ shard: ownership.shard, fencing_token: ownership.token });
       await (this.#lastRelease = this.#lastRelease.then(() => this.#releaseBatch()));
       this.#unfinished.delete(finished);
       this.#stopIfDone();

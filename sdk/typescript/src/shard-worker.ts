@@ -7,10 +7,10 @@ import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Conflict, Handoff, Lost, messageOf } from "./errors.js";
 import { acquire, type Grant } from "./grant.js";
-import { detached } from "./hold.js";
 import { RETRY_PAUSE } from "./session.js";
 import { Shard, type Ownership } from "./shard.js";
 import { isFinal, ShardSync } from "./shard-sync.js";
+import { detached, enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 
 /** Bounds of the backoff before the release of a shard whose handler has ended without being asked to. */
@@ -41,6 +41,7 @@ export class ShardWorker {
   readonly #handler: ShardHandler;
   readonly #registration: { id: string; address: string | undefined; weight: number | undefined };
   readonly #signal: AbortSignal | undefined;
+  readonly #enclosing = enclosing();
   readonly #stopping = new AbortController();
   /** The handler call of each shard's latest ownership, which its successor waits for. */
   readonly #latest = new Map<string, Promise<void>>();
@@ -71,8 +72,10 @@ export class ShardWorker {
     if (workers.has(identity)) throw new Conflict(`the client already runs the shard worker ${validate.show(identity)}`);
     running.set(core, workers.add(identity));
     const unsubscribe = onAbort([this.#signal, core.closing], () => this.#stopping.abort());
-    await core.track(this, () => detached(() => this.#serve(prepare)));
+    const unwatch = onAbort(Tenure.lossSignals(this.#enclosing), (loss) => this.#fail(loss));
+    await core.track(() => detached(() => this.#serve(prepare)));
     unsubscribe();
+    unwatch();
     workers.delete(identity);
     if (this.#failure) throw this.#failure.error;
   }
@@ -125,6 +128,7 @@ export class ShardWorker {
 
   #own(ownership: Ownership): Promise<void> {
     const { shard } = ownership;
+    ownership.dependOn(this.#enclosing);
     const handled = Promise.resolve(this.#latest.get(shard)).then(async () => {
       const { signal } = ownership.stopping;
       if (ownership.loss() || isAborted([signal, this.#stopping.signal])) await sleep(Infinity, [signal]);
@@ -141,7 +145,7 @@ export class ShardWorker {
     let outcome = "returned without being asked to";
     let isExpected = true;
     try {
-      await this.#handler(shard);
+      await this.#core.perform(ownership, () => this.#handler(shard));
     } catch (error) {
       outcome = `failed: ${messageOf(error)}`;
       // Node.js wraps a signal's reason in an AbortError.

@@ -30,30 +30,30 @@ export function remaining({ sent, safeMs }: Extension): number {
   return safeMs - sent.elapsed();
 }
 
-/** @internal */
-export class Ownership {
+/** @internal Never sent as a hold. As a grant, it carries the token and the loss, and keeps a lost session from being closed. */
+export class Ownership extends Grant {
+  override readonly isHandler = true;
   readonly shard: string;
-  /** Never sent. It carries the token and the loss, and keeps a lost session from being closed under the handler. */
-  readonly grant: Grant;
   /** Aborts with a handoff or a loss. */
   readonly stopping = new AbortController();
   #extension: Extension;
 
-  constructor(session: Session, group: string, listed: ListedShard, extension: Extension) {
+  constructor(
+    session: Session,
+    readonly group: string,
+    listed: ListedShard,
+    extension: Extension,
+  ) {
+    super(session, { kind: "lock", name: `baton.recipes/shards/${group}/owners/${listed.shard}`, fields: {} });
     this.shard = listed.shard;
     this.#extension = extension;
-    this.grant = new Grant(session, { kind: "lock", name: `baton.recipes/shards/${group}/owners/${listed.shard}`, fields: {} });
-    this.grant.token = int64(listed.fencing_token);
-    this.grant.key = listed.key;
-    onAbort([this.grant.lost.signal], (loss) => this.stopping.abort(loss));
+    this.token = int64(listed.fencing_token);
+    this.key = listed.key;
+    onAbort([this.lost.signal], (loss) => this.stopping.abort(loss));
   }
 
-  /** Reads the clock, and returns the reason why the ownership is unsafe, if it is. */
-  loss(): Lost | undefined {
-    if (!this.grant.loss() && remaining(this.#extension) <= 0) {
-      this.grant.lose(new Lost("RENEWAL_FAILED", `shard ${show(this.shard)} was not extended before its deadline`));
-    }
-    return this.grant.loss();
+  override get description(): string {
+    return `shard ${show(this.shard)} of group ${show(this.group)}`;
   }
 
   /** Moves the deadline, unless it has passed. */
@@ -66,9 +66,17 @@ export class Ownership {
   }
 
   /** Records that the handler has returned. */
-  end(): void {
-    this.grant.lose(new Lost("RELEASED", `shard ${show(this.shard)} was released`));
-    this.grant.session.removeHold(this.grant.id);
+  finish(): void {
+    this.refresh();
+    this.dismiss(new Lost("RELEASED", `shard ${show(this.shard)} was released`));
+    this.end();
+    this.session.removeHold(this.id);
+  }
+
+  protected override checkDeadline(): void {
+    if (this.session.isAlive() && remaining(this.#extension) <= 0) {
+      this.lose(new Lost("RENEWAL_FAILED", `shard ${show(this.shard)} was not extended before its deadline`));
+    }
   }
 }
 
@@ -88,17 +96,16 @@ export class Shard {
   /** @internal */
   constructor(core: Core, ownership: Ownership) {
     this.#ownership = ownership;
-    this.#hold = new Hold(core, ownership.grant);
+    this.#hold = new Hold(core, ownership);
     this.id = ownership.shard;
-    this.token = ownership.grant.token;
+    this.token = ownership.token;
     this.signal = ownership.stopping.signal;
-    this.lost = ownership.grant.lost.signal;
+    this.lost = ownership.lost.signal;
   }
 
   /** Throws `Lost` if the ownership is unsafe, or `Handoff` if the shard must move. Reads the clock and does no IO. */
   check(): void {
-    const loss = this.#ownership.loss();
-    if (loss) throw loss;
+    this.#ownership.check();
     this.signal.throwIfAborted();
   }
 
@@ -113,9 +120,7 @@ export class Shard {
   }
 
   /** Applies writes in one fenced transaction, also during a handoff, and returns its revision. Rejects with `Lost` after a loss. */
-  async write(writes: readonly Write[]): Promise<bigint> {
-    const loss = this.#ownership.loss();
-    if (loss) throw loss;
+  write(writes: readonly Write[]): Promise<bigint> {
     return this.#hold.write(writes);
   }
 }

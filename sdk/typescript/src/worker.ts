@@ -5,9 +5,9 @@ import { randomUUID } from "node:crypto";
 import { after, Deferred, isAborted, onAbort, race, sleep } from "./async.js";
 import type { Core } from "./core.js";
 import { hasReason, isPermanent, Lost, messageOf, OutcomeUnknown } from "./errors.js";
-import { detached } from "./hold.js";
 import { Claim, Job, JobFailed, type Encoding } from "./job.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
+import { detached, enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
@@ -16,6 +16,8 @@ const POLL_WAIT = 20_000;
 const BATCH_MAX = 60;
 const DEFAULT_ATTEMPTS = 25;
 const DEFAULT_GRACE = 30_000;
+/** Time for a handler to give up after the grace period, and for its job to be returned, before `close` times out. */
+const GIVE_UP_TIMEOUT = 1000;
 /** The server truncates a failure reason to this many characters. */
 const REASON_MAX = 1000;
 
@@ -53,7 +55,10 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #graceOver = new AbortController();
   readonly #graceTimers: (() => void)[] = [];
   readonly #running = new Set<Promise<void>>();
+  readonly #claims = new WeakSet<Tenure>();
+  readonly #enclosing = enclosing();
   readonly #done: Promise<void>;
+  #grace: number;
   #slotFreed = new Deferred();
   #policy: NextResponse["policy"];
   #isDone = false;
@@ -75,12 +80,14 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#encoding = encoding;
     this.#handler = handler;
     this.#options = { ...options };
-    this.#done = core.track(this, () => detached(() => this.#run()));
+    this.#grace = options.grace ?? DEFAULT_GRACE;
+    const stopTimeout = (): number => this.#grace + GIVE_UP_TIMEOUT;
+    this.#done = core.track(() => detached(() => this.#run()), stopTimeout);
     // The error was reported, so an application that does not await `done` must not crash.
     this.#done.catch(() => undefined);
   }
 
-  /** Resolves when the worker has stopped. Rejects if it stopped because of `Denied`, `Invalid` or `Unsupported`. */
+  /** Resolves when the worker has stopped. Rejects if it stopped because of `Denied`, `Invalid`, `Unsupported` or a lost enclosing hold. */
   get done(): Promise<void> {
     return this.#done;
   }
@@ -92,7 +99,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   async stop(options: Pick<WorkerOptions, "grace"> = {}): Promise<void> {
     validate.options(options, { grace: validate.timeout });
     this.#beginStop(options.grace);
-    if (!this.#core.isCalledBy(this)) await this.#done.catch(() => undefined);
+    if (!enclosing().some((tenure) => this.#claims.has(tenure))) await this.#done.catch(() => undefined);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -102,12 +109,14 @@ export class Worker<T = unknown> implements AsyncDisposable {
   /** Starts the grace period. A later call can only shorten it, by passing `grace`. */
   #beginStop(grace?: number): void {
     if (this.#isDone || (this.#stopping.signal.aborted && grace === undefined)) return;
+    if (!this.#stopping.signal.aborted) this.#grace = grace ?? this.#grace;
     this.#stopping.abort();
-    this.#graceTimers.push(after(grace ?? this.#options.grace ?? DEFAULT_GRACE, () => this.#graceOver.abort()));
+    this.#graceTimers.push(after(grace ?? this.#grace, () => this.#graceOver.abort()));
   }
 
   async #run(): Promise<void> {
-    const unsubscribe = onAbort([this.#options.signal, this.#core.closing], () => this.#beginStop());
+    const stopSignals = [this.#options.signal, this.#core.closing, ...Tenure.lossSignals(this.#enclosing)];
+    const unsubscribe = onAbort(stopSignals, () => this.#beginStop());
     const signals = [this.#stopping.signal];
     try {
       while (!isAborted(signals)) {
@@ -127,6 +136,11 @@ export class Worker<T = unknown> implements AsyncDisposable {
       await Promise.all(this.#running);
       this.#isDone = true;
       this.#graceTimers.forEach((cancel) => cancel());
+    }
+    const loss = Tenure.lossOf(this.#enclosing);
+    if (loss) {
+      this.#report(loss);
+      throw loss;
     }
   }
 
@@ -196,12 +210,14 @@ export class Worker<T = unknown> implements AsyncDisposable {
   async #process(session: Session, message: wire.Job): Promise<void> {
     const claim = new Claim(session, this.#queue, message, this.#options.timeLimit ?? this.#policy?.time_limit_ms ?? Infinity);
     const job = new Job<T>(message, this.#encoding, claim);
-    const unsubscribe = onAbort([this.#graceOver.signal], () => claim.dismiss());
+    this.#claims.add(claim);
+    claim.dependOn(this.#enclosing);
+    const unsubscribe = onAbort([this.#graceOver.signal], () => claim.dismiss(new Lost("CLAIM_ENDED", "the worker is stopping")));
     let failure: { error: unknown } | undefined;
     try {
       // An earlier handler of the same batch may have blocked the event loop.
       job.check();
-      await this.#handler(job);
+      await this.#core.perform(claim, () => this.#handler(job));
     } catch (error) {
       failure = { error };
     }
@@ -217,8 +233,13 @@ export class Worker<T = unknown> implements AsyncDisposable {
 
   async #settle(claim: Claim, job: Job<T>, failure: { error: unknown } | undefined): Promise<void> {
     const loss = claim.finish();
-    if (loss && loss.code !== "TIME_LIMIT") throw loss;
     const body = { queue: claim.queue, id: claim.id, fencing_token: claim.token };
+    if (loss && claim.session.isAlive() && Tenure.lossOf(this.#enclosing)) {
+      // The server still counts the job as claimed.
+      await this.#deliver(claim.session, "/v1/queue/return", body);
+      return;
+    }
+    if (loss && loss.code !== "TIME_LIMIT") throw loss;
     const fail = async (error: unknown): Promise<void> => {
       const chosen = error instanceof JobFailed ? error : undefined;
       // The round trip through UTF-8 replaces lone surrogates, which the server would reject.

@@ -3,7 +3,20 @@ import { test } from "node:test";
 
 import { Closed, Lost, Unavailable } from "baton-client";
 
-import { aborted, block, connect, expireSession, interceptOnce, mock, post, server, unique, until, waiters } from "./support.js";
+import {
+  aborted,
+  block,
+  connect,
+  expireSession,
+  Gate,
+  interceptOnce,
+  mock,
+  post,
+  server,
+  unique,
+  until,
+  waiters,
+} from "./support.js";
 
 const TTL = 2000;
 const [ACQUIRE, RELEASE, RENEW, CLOSE, WATCH] = [
@@ -181,6 +194,54 @@ test("without news of a forced release, a fenced write and the release still rep
   await assert.rejects(writer.put(key, "late"), Lost);
   assert.equal(await kv.get(key), null);
   await assert.rejects(idle.release(), Lost);
+});
+
+test("without news of a forced release, a nested fenced write is refused and the enclosing hold is lost", async (t) => {
+  const proxy = await mock(t, (call) => (call.path === WATCH ? call.refuse("OVERLOADED") : call.forward()));
+  const [{ locks, kv }, key] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
+  const request = locks.request(unique(), (outer) =>
+    locks.request(unique(), async (inner) => {
+      await (await server()).revoke(outer);
+      await inner.put(key, "late").catch(() => undefined);
+      return outer.check();
+    }),
+  );
+  await assert.rejects(request, { name: "Lost", message: /fenced write was refused/ });
+  assert.equal(await kv.get(key), null);
+});
+
+test("a nested fenced write commits if the enclosing hold is released normally meanwhile", async (t) => {
+  let release: () => Promise<void>;
+  const proxy = await interceptOnce(t, "/v3/kv/txn", (call) => void release().then(call.forward));
+  const [{ locks, kv }, key] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
+  await locks.request(unique(), (outer) => {
+    release = () => outer.release();
+    return locks.request(unique(), (inner) => inner.put(key, "written"));
+  });
+  assert.equal((await kv.get(key))?.value, "written");
+});
+
+test("a leader that close has stopped can still take a nested lock", async (t) => {
+  const client = await connect(t);
+  let nested: unknown;
+  await client.election(unique()).run("a", async ({ signal }) => {
+    await client.close();
+    await aborted(signal);
+    nested = await client.locks.request(unique(), () => "granted");
+  });
+  assert.equal(nested, "granted");
+});
+
+test("a close that times out names the running work, and keeps the bare holds acquired inside it", async (t) => {
+  const [log, started, name] = [[] as string[], new Gate(), unique()];
+  const [client, other] = [await connect(t, { closeTimeout: 0, logger: { warn: (line) => log.push(line) } }), await connect(t)];
+  const [outside, inside] = [(await client.locks.acquire(unique())).name, unique()];
+  void client.locks.request(name, () => client.locks.acquire(inside).then(() => new Promise(started.open)));
+  await started.opened;
+  await client.close();
+  const holders = await Promise.all([name, inside, outside].map(async (each) => (await other.locks.query(each)).held.length));
+  assert.deepEqual(holders, [1, 1, 0]);
+  assert.match(log.join(), new RegExp(`still running: lock "${name}"$`));
 });
 
 test("close frees the locks, tells their holders and rejects waiters and later calls", async (t) => {

@@ -1,0 +1,107 @@
+// The state that holds, claims and shard ownerships share, and the nesting of the work under them.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { onAbort, type Cleanup } from "./async.js";
+import type { Lost } from "./errors.js";
+import type { Session } from "./session.js";
+
+const scope = new AsyncLocalStorage<readonly Tenure[]>();
+
+/** @internal A hold, a claim or a shard ownership. It is lost when a tenure that encloses it is lost. */
+export abstract class Tenure {
+  /** Whether a worker runs the work. Deadlock detection does not look beyond a handler. */
+  readonly isHandler: boolean = false;
+  /** Whether the tenure's callback or handler is in progress. */
+  isRunning = false;
+  /** For a bare hold, the running work that acquired it. */
+  acquiredIn: readonly Tenure[] = [];
+  readonly #forfeited = new AbortController();
+  #enclosing: readonly Tenure[] = [];
+  #unsubscribe: Cleanup | undefined;
+  #loss: Lost | undefined;
+  #isEnded = false;
+
+  constructor(readonly session: Session) {}
+
+  /** Reads the clock, and returns the first loss among `tenures`. A dismissal or a normal release is not a loss. */
+  static lossOf(tenures: readonly Tenure[]): Lost | undefined {
+    for (const tenure of tenures) {
+      if (!tenure.#isEnded) tenure.checkDeadline();
+      if (tenure.#loss) return tenure.#loss;
+    }
+    return undefined;
+  }
+
+  /** Returns signals that abort when one of `tenures` is lost. */
+  static lossSignals(tenures: readonly Tenure[]): AbortSignal[] {
+    return tenures.map((tenure) => tenure.#forfeited.signal);
+  }
+
+  /** All tenures that this one depends on, innermost first. */
+  get enclosing(): readonly Tenure[] {
+    return this.#enclosing;
+  }
+
+  get isEnded(): boolean {
+    return this.#isEnded;
+  }
+
+  /** Name for log messages. */
+  abstract get description(): string;
+
+  /** Tells the work to stop. The tenure is still held, so nested work is unaffected. */
+  abstract dismiss(error: Lost): void;
+
+  lose(error: Lost): void {
+    if (this.#loss || this.#isEnded) return;
+    this.#loss = error;
+    this.dismiss(error);
+    this.#forfeited.abort(error);
+  }
+
+  dependOn(enclosing: readonly Tenure[]): void {
+    if (enclosing.length === 0) return;
+    this.#enclosing = enclosing;
+    this.#unsubscribe = onAbort(Tenure.lossSignals(enclosing), (loss) => this.lose(loss as Lost));
+    this.refresh();
+  }
+
+  /** Calls `work` so that it sees this tenure among `enclosing()`. */
+  enclose<T>(work: () => T): T {
+    return scope.run([this, ...this.#enclosing], work);
+  }
+
+  /** Loses the tenure if its own deadline has passed. */
+  protected checkDeadline(): void {
+    this.session.isAlive();
+  }
+
+  /** Reads the clock, and returns the loss of this tenure or of one that it depends on. */
+  protected refresh(): Lost | undefined {
+    const loss = Tenure.lossOf([this, ...this.#enclosing]);
+    if (loss) this.lose(loss);
+    return loss;
+  }
+
+  /** Records that the work is over, so that a later loss does not count. */
+  protected end(): void {
+    this.refresh();
+    this.#isEnded = true;
+    this.#unsubscribe?.();
+    this.#enclosing = this.acquiredIn = [];
+  }
+}
+
+/** @internal Returns the tenures whose running callbacks and handlers enclose the caller, innermost first. */
+export function enclosing(): readonly Tenure[] {
+  return scope.getStore()?.filter((tenure) => tenure.isRunning) ?? [];
+}
+
+/**
+ * Runs `callback` outside the enclosing callbacks and handlers. A lock request inside one of them counts as something that it waits
+ * for: the request shares its loss, and rejects with `Deadlock` for the same lock. Wrap work that is started but not awaited.
+ */
+export function detached<T>(callback: () => T): T {
+  return scope.getStore() ? scope.run([], callback) : callback();
+}
