@@ -69,6 +69,35 @@ def test_forked_child_neither_uses_nor_releases_the_parents_hold(baton_server, n
     assert run(baton_server.endpoint, name, program) == "lost\nlost\nchild acquires: False True\nparent done\n"
 
 
+@pytest.mark.parametrize(
+    ("start", "read"),
+    [
+        ("view = client.config(name)", "print(view.current, view.is_current)"),
+        (
+            "loop = asyncio.new_event_loop(); view = loop.run_until_complete(baton.aio.Client(endpoint).config(name))",
+            "asyncio.run(read())",
+        ),
+    ],
+    ids=["threads", "asyncio"],
+)
+def test_forked_child_reloads_an_inherited_view(baton_server, name, start, read):
+    program = f"""
+        import asyncio
+        async def read():
+            async with view:
+                print(view.current, view.is_current)
+        {start}
+        if os.fork() == 0:
+            client.kv.put(name + "k", "new")
+            {read}
+            sys.stdout.flush()
+        else:
+            os.wait()
+        os._exit(0)
+    """
+    assert run(baton_server.endpoint, name, program) == "{'k': 'new'} True\n"
+
+
 def test_unclosed_client_lets_the_process_exit_quietly(baton_server, name):
     assert run(baton_server.endpoint, name, "print(client.lock(name).acquire())") == "True\n"
 

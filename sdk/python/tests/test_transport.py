@@ -195,19 +195,34 @@ def test_concurrent_calls_share_one_login_after_the_token_expires():
     assert tokens == ["token0", "token1"]
 
 
-def test_observer_drops_stale_and_repeated_responses():
+def test_observer_drops_repeated_responses_and_accepts_a_lower_revision():
     def stream(*terms):
         message = b'{"result":{"revision":"%d","leader":{"fencing_token":"%d"}}}\n'
         return reply(b"".join(message % term for term in terms))
 
-    with Mock(in_turn(stream((9, 5)), stream((8, 4), (10, 5)))) as mock, baton.Client(mock.endpoint) as client:
+    with Mock(in_turn(stream((9, 5)), stream((10, 5)))) as mock, baton.Client(mock.endpoint) as client:
         with client.election("e").observe() as view:
             leaders = iter(view)
             assert next(leaders).token == 5
             eventually(lambda: len(mock.requests) >= 3)
             following = background(next, leaders)
-            mock.script = in_turn(stream((11, 6)))
-            assert following.result(PATIENCE).token == 6
+            mock.script = in_turn(stream((3, 2)))
+            assert following.result(PATIENCE).token == 2
+
+
+def test_view_reports_and_logs_an_outage_once(proxy, name, caplog):
+    with baton.Client(proxy.endpoint) as client, client.config(name) as view:
+        assert view.is_current
+        proxy.cut()
+        eventually(lambda: len(proxy.requests) >= 3)
+        assert not view.is_current
+        proxy.down = False
+        eventually(lambda: view.is_current)
+    assert not view.is_current
+    assert [message.partition(":")[0] for message in caplog.messages] == [
+        f"view of prefix {name!r} is not current",
+        f"view of prefix {name!r} is current again",
+    ]
 
 
 def test_close_ends_a_call_in_progress():

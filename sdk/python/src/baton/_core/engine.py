@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 import os
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Coroutine, Iterator
 from typing import Any
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
@@ -77,9 +77,6 @@ class Engine:
 
     async def write(self, path: str, body: Json) -> Json:
         return await self.send(Request(path, body, request_id(), write=True))
-
-    async def follow(self, path: str, body: Json, on_message: Callable[[Json], bool], *until: Signal) -> None:
-        await self.send(Request(path, body, until=until, on_message=on_message))
 
     def is_current(self, entry: Entry) -> bool:
         """Returns whether an entry belongs to the current session, and is neither released nor lost."""

@@ -45,6 +45,11 @@ def request_id() -> dict[str, str]:
     return {"Grpc-Metadata-Baton-Request-Id": os.urandom(16).hex()}
 
 
+def max_silence(keepalive: float = KEEPALIVE) -> float:
+    """Returns how long a stream may go without a message before it counts as broken."""
+    return 2 * keepalive + 1
+
+
 class Pool:
     """Idle connections, and a limit on concurrent requests."""
 
@@ -113,6 +118,8 @@ class Request:
     on_send: Callable[[], object] | None = None
     # Called with each message of a stream, until it returns True.
     on_message: Callable[[Json], bool] | None = None
+    # Called with the cause when a stream breaks, before it is reopened.
+    on_break: Callable[[str], object] | None = None
     keepalive: float = KEEPALIVE
     # Number of attempts that were sent and may have taken effect.
     in_doubt: int = 0
@@ -205,7 +212,9 @@ class Transport:
             endpoint, left, began = endpoints[self._index], self._left, now()
             try:
                 response = await self._attempt(request, body, token, pool, endpoint, deadline, left)
-            except _Reopen:
+            except _Reopen as broken:
+                if request.on_break:
+                    request.on_break(str(broken))
                 deadline, request.timeouts = math.inf, 0
                 rounds = rounds + 1 if now() - began < 1 else 0
             except Interrupted:
@@ -414,10 +423,14 @@ async def _consume(
 ) -> Json:
     try:
         while not on_message(message):
-            message = _unwrap(await race(connection.read_message(), now() + 2 * keepalive + 1, left))
-    except (OSError, Expired, Interrupted, _Refused):
+            message = _unwrap(await race(connection.read_message(), now() + max_silence(keepalive), left))
+    except Expired:
+        raise _Reopen("the stream's keepalives stopped") from None
+    except Interrupted:
+        raise _Reopen("the client failed over") from None
+    except (OSError, _Refused) as error:
         # If the cause persists, the next attempt reports it.
-        raise _Reopen from None
+        raise _Reopen(error) from None
     return message
 
 

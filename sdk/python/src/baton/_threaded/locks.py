@@ -231,5 +231,5 @@ class Election:
         return self._run(self._inner.leader)
 
     def observe(self) -> View[Leader | None]:
-        """Follows the leader. The view never goes back to an earlier term."""
+        """Follows the leader. The view goes back to an earlier term only after a cluster reset or restore."""
         return View(self._run, self._inner.observe())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import builtins
 import functools
+import os
 from collections.abc import Iterator, Mapping
 from typing import Generic, TypeVar
 
@@ -31,12 +32,24 @@ class View(Generic[T]):
     def __init__(self, run: Runner, inner: aio.View[T]) -> None:
         self._run = run
         self._inner = inner
+        self._pid = os.getpid()
         run.start(inner, inner.close)
 
     @property
     def current(self) -> T:
-        """The latest value."""
-        return self._inner.current
+        """The latest value. In a forked child, the first read waits for a reload, up to the command timeout."""
+        return self._reloaded().current
+
+    @property
+    def is_current(self) -> bool:
+        """Whether `current` follows the cluster. False while the stream is down, and after the view has ended."""
+        return self._reloaded().is_current
+
+    def _reloaded(self) -> aio.View[T]:
+        if self._pid != os.getpid():
+            self._run.clean_up(self._inner._reload)
+            self._pid = os.getpid()
+        return self._inner
 
     def close(self) -> None:
         """Stops following, and ends any iteration. Idempotent."""

@@ -58,7 +58,7 @@ class Election:
         return _leader(next((place for place in line.get("places", ()) if place.get("holds")), None))
 
     def observe(self) -> View[Leader | None]:
-        """Follows the leader. The view never goes back to an earlier term."""
+        """Follows the leader. The view goes back to an earlier term only after a cluster reset or restore."""
         body = {"election": self._name}
         return View(self._engine, "/v1/election/observe", body, lambda message: _leader(message.get("leader")))
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Generator
 from typing import Any, Generic, TypeVar
 
-from .._core.engine import EngineRef
+from .._core.engine import Engine, EngineRef
 from .._core.timing import Interrupted, Signal, backoff, now, wait_any
-from .._core.transport import log
+from .._core.transport import Request, log, max_silence
 from .._core.wire import Json
 from ..errors import BatonError, Closed
 
@@ -29,9 +30,16 @@ class View(Generic[T]):
         self._decode = decode
         # The number of changes so far, and the value.
         self._state: tuple[int, T] | None = None
-        self._revision = 0
-        self._started = False
-        self._error: BatonError | None = None
+        self._name = "view of {} {!r}".format(*next(iter(body.items())))
+        # The engine that runs the stream. A forked child has another.
+        self._follower: Engine | None = None
+        # Fires at the first value or failure in this process.
+        self._settled = Signal()
+        # A deadline, because a blocked event loop cannot notice that the stream has broken.
+        self._current_until = -math.inf
+        # Whether an outage has been logged.
+        self._down = False
+        self._error: Exception | None = None
         self._changed = Signal()
         self._closed = Signal()
 
@@ -40,7 +48,14 @@ class View(Generic[T]):
         """The latest value."""
         if self._state is None:
             raise RuntimeError("the view has no value yet: start it with await or async with")
+        self._resume()
         return self._state[1]
+
+    @property
+    def is_current(self) -> bool:
+        """Whether `current` follows the cluster. False while the stream is down, and after the view has ended."""
+        self._resume()
+        return self._follower is self._engine() and now() < self._current_until and not self._has_ended()
 
     async def close(self) -> None:
         """Stops following. Idempotent."""
@@ -50,10 +65,8 @@ class View(Generic[T]):
         return self.__aenter__().__await__()
 
     async def __aenter__(self) -> View[T]:
-        if not self._started:
-            self._engine().ensure_open()
-            self._started = True
-            self._engine().spawn(self._follow())
+        if self._follower is None:
+            self._start()
         try:
             if await self._after(0) is None and self._state is None:
                 raise self._error or Closed("the view was closed before its first value")
@@ -74,36 +87,73 @@ class View(Generic[T]):
 
     async def _after(self, seen: int) -> tuple[int, T] | None:
         """Waits for a state that is newer than `seen`. Returns None once the view is closed."""
-        ends = self._closed, self._engine().closed
-        while not any(end.is_set() for end in ends):
+        await self._reload()
+        while not self._has_ended():
             if self._state and self._state[0] > seen:
                 return self._state
-            await wait_any(math.inf, self._changed, *ends)
+            await wait_any(math.inf, self._changed, self._closed, self._engine().closed)
         return None
+
+    def _start(self) -> None:
+        engine = self._engine()
+        engine.ensure_open()
+        self._follower, self._settled, self._current_until = engine, Signal(), -math.inf
+        engine.spawn(self._follow())
+
+    def _resume(self) -> None:
+        """Starts again in a forked child, once that runs an event loop."""
+        if self._follower not in (None, self._engine()) and not self._has_ended() and asyncio._get_running_loop():
+            # The subscribers belong to the parent's event loop.
+            self._changed, self._closed = Signal(), Signal()
+            self._start()
+
+    async def _reload(self) -> None:
+        """In a forked child, waits until the inherited value has been replaced, or the first attempt has failed."""
+        self._resume()
+        await wait_any(math.inf, self._settled, self._closed, self._engine().closed)
+
+    def _has_ended(self) -> bool:
+        return self._closed.is_set() or self._engine().closed.is_set()
 
     async def _follow(self) -> None:
         failures = 0
-        while not self._closed.is_set():
+        while not self._has_ended():
+            request = Request(
+                self._path, self._body, until=(self._closed,), on_message=self._apply, on_break=self._on_break
+            )
             try:
-                await self._engine().follow(self._path, self._body, self._apply, self._closed)
+                await self._engine().send(request)
             except (Interrupted, Closed):
                 return
-            except BatonError as error:
-                if self._state is None:
+            except BaseException as error:
+                self._on_break(str(error) or type(error).__name__)
+                if self._state is None and isinstance(error, Exception):
                     self._error = error
                     self._closed._set()
                     return
-                log.warning("%s %s keeps its last value: %s", self._path, self._body, error)
+                if not isinstance(error, BatonError):
+                    raise
                 await wait_any(now() + 10 * backoff(failures), self._closed)
                 failures += 1
 
+    def _on_break(self, cause: str) -> None:
+        self._current_until = -math.inf
+        self._settled._set()
+        if self._state and not self._down and not self._has_ended():
+            self._down = True
+            log.warning("%s is not current: %s", self._name, cause)
+
     def _apply(self, message: Json) -> bool:
-        # After a failover, the new member may lag behind the old one.
-        revision = int(message.get("revision", 0))
-        if revision >= self._revision:
-            self._revision = revision
-            value = self._decode(message)
-            if self._state is None or value != self._state[1]:
-                self._state = (self._state[0] + 1 if self._state else 1), value
-                self._changed._pulse()
+        # Every stream starts with a linearizable snapshot, so a lower revision means a reset or restore, not a lag.
+        value = self._decode(message)
+        changed = self._state is None or value != self._state[1]
+        if changed:
+            self._state = (self._state[0] + 1 if self._state else 1), value
+        if self._down:
+            self._down = False
+            log.warning("%s is current again", self._name)
+        self._current_until = now() + max_silence()
+        self._settled._set()
+        if changed:
+            self._changed._pulse()
         return False
