@@ -2,6 +2,7 @@ package baton
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"maps"
 )
@@ -14,20 +15,18 @@ type Config struct {
 	Revision int64 `json:",string"`
 }
 
-// Config yields the configuration under a prefix, and again after each change. It may skip a state, but never goes back in
-// revision. To read the latest configuration at any time, pass the sequence to [NewView].
+// Config yields the configuration under a prefix, and again after each change. It may skip a state, and goes back in
+// revision only after a reset or restore of the cluster. To read the latest configuration at any time, pass the sequence to
+// [NewView].
 //
 // After the first snapshot, the sequence outlasts outages. It ends with an error, such as that of ctx.
 func (c *Client) Config(ctx context.Context, prefix string) iter.Seq2[Config, error] {
 	return func(yield func(Config, error) bool) {
 		last := Config{Revision: -1}
-		for config, err := range stream[Config](ctx, c.t, request{path: "/v1/follow", body: object{"prefix": prefix}}, keepaliveInterval) {
+		for config, err := range feed[Config](ctx, c.t, fmt.Sprintf("configuration %q", prefix), "/v1/follow", object{"prefix": prefix}) {
 			if err != nil {
 				yield(Config{}, err)
 				return
-			}
-			if config.Revision < last.Revision {
-				continue
 			}
 			changed := last.Revision < 0 || !maps.Equal(config.Values, last.Values)
 			last = config

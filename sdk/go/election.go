@@ -3,6 +3,7 @@ package baton
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 )
 
@@ -82,7 +83,6 @@ type electionUpdate struct {
 		Token int64 `json:"fencing_token,string"`
 		Label string
 	}
-	Revision int64 `json:",string"`
 }
 
 // Leader returns the current leader, or nil if there is none.
@@ -94,27 +94,24 @@ func (e *Election) Leader(ctx context.Context) (leader *Leader, err error) {
 }
 
 // Observe yields the current leader and then each change, with nil while there is no leader. It may skip a leader, but
-// never goes back to an earlier one.
+// goes back to an earlier one only after a reset or restore of the cluster.
 //
 // After the first leader, the sequence outlasts outages. It ends with an error, such as that of ctx.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		var last Leader
-		revision := int64(-1)
-		for update, err := range stream[electionUpdate](ctx, e.c.t, request{path: "/v1/election/observe", body: object{"election": e.name}}, keepaliveInterval) {
+		first, what := true, fmt.Sprintf("the observer of election %q", e.name)
+		for update, err := range feed[electionUpdate](ctx, e.c.t, what, "/v1/election/observe", object{"election": e.name}) {
 			if err != nil {
 				yield(nil, err)
 				return
-			}
-			if update.Revision < revision {
-				continue
 			}
 			var current Leader
 			if update.Leader != nil {
 				current = Leader(*update.Leader)
 			}
-			changed := revision < 0 || current.Token != last.Token || current.Value != last.Value
-			last, revision = current, update.Revision
+			changed := first || current.Token != last.Token || current.Value != last.Value
+			last, first = current, false
 			if changed && !yield((*Leader)(update.Leader), nil) {
 				return
 			}

@@ -35,6 +35,8 @@ type request struct {
 	// persistent exempts the call from Options.Timeout.
 	persistent bool
 	stream     bool
+	// onBreak, if set, receives the failure of each stream that had opened.
+	onBreak func(error)
 	// deferral is how long each attempt waits for the endpoint to serve another call first.
 	deferral time.Duration
 	// served is whether the cluster has served this client a call under /v1/. After that, a bare 404 comes from a proxy.

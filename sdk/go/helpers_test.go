@@ -146,6 +146,22 @@ func pull[T any](t *testing.T, sequence iter.Seq2[T, error]) func() T {
 	}
 }
 
+// logLines receives each log record as a line of text.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	select {
+	case l <- string(line):
+	default:
+	}
+	return len(line), nil
+}
+
+func newLog() (logLines, *slog.Logger) {
+	lines := make(logLines, 100)
+	return lines, slog.New(slog.NewTextHandler(lines, nil))
+}
+
 func nothing(context.Context, *baton.Hold) error { return nil }
 
 // post calls an RPC that the SDK does not wrap.

@@ -3,6 +3,7 @@ package baton
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"maps"
 	"reflect"
@@ -102,7 +103,8 @@ type serviceChanges struct {
 func (s *Service) Watch(ctx context.Context) iter.Seq2[[]Instance, error] {
 	return func(yield func([]Instance, error) bool) {
 		var known map[string]Instance
-		for changes, err := range stream[serviceChanges](ctx, s.c.t, request{path: "/v1/service/changes", body: object{"service": s.name}}, keepaliveInterval) {
+		what := fmt.Sprintf("the view of service %q", s.name)
+		for changes, err := range feed[serviceChanges](ctx, s.c.t, what, "/v1/service/changes", object{"service": s.name}) {
 			if err != nil {
 				yield(nil, err)
 				return

@@ -2,6 +2,7 @@ package baton
 
 import (
 	"context"
+	"fmt"
 	"hash/fnv"
 	"iter"
 	"maps"
@@ -93,7 +94,8 @@ type shardOwnerChanges struct {
 func (g *ShardGroup) Watch(ctx context.Context) iter.Seq2[ShardOwners, error] {
 	return func(yield func(ShardOwners, error) bool) {
 		var known ShardOwners
-		for changes, err := range stream[shardOwnerChanges](ctx, g.c.t, request{path: "/v1/shards/watch", body: object{"group": g.name}}, keepaliveInterval) {
+		what := fmt.Sprintf("the view of shard group %q", g.name)
+		for changes, err := range feed[shardOwnerChanges](ctx, g.c.t, what, "/v1/shards/watch", object{"group": g.name}) {
 			if err != nil {
 				yield(ShardOwners{}, err)
 				return

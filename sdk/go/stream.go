@@ -11,6 +11,9 @@ import (
 // keepaliveInterval is the longest time between two messages of a healthy stream.
 const keepaliveInterval = 10 * time.Second
 
+// silenceLimit is the time without a message after which a stream counts as broken.
+func silenceLimit(keepalive time.Duration) time.Duration { return 2*keepalive + time.Second }
+
 // stream yields the messages of a server stream, and reopens it after a failure. The last item has an error, unless the
 // consumer stops first. Once a message has arrived, the stream outlasts any outage.
 func stream[M any](ctx context.Context, t *transport, req request, keepalive time.Duration) iter.Seq2[M, error] {
@@ -31,7 +34,10 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 				return
 			}
 			req.persistent = true
-			err = consume(x, first, 2*keepalive+time.Second, yield)
+			err = consume(x, first, silenceLimit(keepalive), yield)
+			if err != nil && req.onBreak != nil {
+				req.onBreak(err)
+			}
 			switch reason := reasonOf(err); {
 			case err == nil:
 				return

@@ -7,6 +7,8 @@ import (
 
 // View keeps the latest item of a sequence such as [Client.Config], [Service.Watch] or [Election.Observe].
 type View[T any] struct {
+	fresh freshness
+
 	mu      sync.Mutex
 	current T
 	err     error
@@ -18,6 +20,9 @@ func NewView[T any](updates iter.Seq2[T, error]) (*View[T], error) {
 	v := &View[T]{}
 	first := make(chan error, 1)
 	go func() {
+		goroutine := goroutineID()
+		unfedViews.Store(goroutine, &v.fresh)
+		defer unfedViews.Delete(goroutine)
 		var once sync.Once
 		defer once.Do(func() { first <- newError(ErrInvalid, "the sequence of a view must not be empty") })
 		for item, err := range updates {
@@ -44,6 +49,10 @@ func (v *View[T]) Current() T {
 	defer v.mu.Unlock()
 	return v.current
 }
+
+// IsCurrent reports whether the view follows the cluster. It is false while the stream is down, and after the updates have
+// ended. It is always false unless the view's sequence is one of this package's, or ranges over one in the same goroutine.
+func (v *View[T]) IsCurrent() bool { return v.fresh.isCurrent() }
 
 // Err returns the error that has ended the updates, or nil.
 func (v *View[T]) Err() error {

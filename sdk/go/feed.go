@@ -1,0 +1,59 @@
+package baton
+
+import (
+	"context"
+	"iter"
+	"sync"
+	"sync/atomic"
+)
+
+// freshness is the instant until which a view is current. It is 0 while the view's stream is down.
+type freshness struct{ until atomic.Int64 }
+
+func (f *freshness) extend() { f.until.Store(int64(now().add(silenceLimit(keepaliveInterval)))) }
+
+func (f *freshness) expire() { f.until.Store(0) }
+
+func (f *freshness) isCurrent() bool { return now() < instant(f.until.Load()) }
+
+// unfedViews has the freshness of each view that no feed has claimed, by the ID of the view's goroutine. A sequence is a
+// plain function, which the application may wrap, so only the goroutine links a view to its feed.
+var unfedViews sync.Map
+
+// feed yields the responses of a stream that a view can follow, and logs when the stream goes down or recovers.
+//
+// Every stream starts with a linearizable snapshot, so consumers accept each response and never compare revisions, which a
+// reset or restore of the cluster would break.
+func feed[M any](ctx context.Context, t *transport, what, path string, body object) iter.Seq2[M, error] {
+	return func(yield func(M, error) bool) {
+		fresh, goroutine := &freshness{}, goroutineID()
+		if view, found := unfedViews.LoadAndDelete(goroutine); found {
+			fresh = view.(*freshness)
+			defer unfedViews.Store(goroutine, fresh)
+		}
+		defer fresh.expire()
+
+		var up, recovering bool
+		onBreak := func(err error) {
+			fresh.expire()
+			if up && ctx.Err() == nil && t.ctx.Err() == nil {
+				up, recovering = false, true
+				t.log.Warn("baton: "+what+" is not current", "error", err)
+			}
+		}
+		for message, err := range stream[M](ctx, t, request{path: path, body: body, onBreak: onBreak}, keepaliveInterval) {
+			// After an outage, the view is current only once it has stored the new snapshot.
+			if err == nil && !recovering {
+				fresh.extend()
+			}
+			if !yield(message, err) || err != nil {
+				return
+			}
+			if recovering {
+				fresh.extend()
+				t.log.Warn("baton: " + what + " is current again")
+			}
+			up, recovering = true, false
+		}
+	}
+}
