@@ -12,9 +12,10 @@ from typing import Any
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from . import wire
 from .config import Config, default_label
+from .log import log
 from .session import CLEANUP_TIMEOUT, Enclosure, Entry, Session, Tenure
 from .timing import Interrupted, Signal, backoff, now, wait_any
-from .transport import Request, Transport, log, request_id
+from .transport import Request, Transport, request_id
 from .wire import Json
 from .work import Work, open_blocks
 

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import math
 import os
-from collections.abc import Callable, Collection, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from typing import Any
 
 from ..errors import BatonError, Busy, Conflict, Lost
 from . import wire
+from .log import log
+from .supervisor import supervise
 from .timing import Interrupted, Signal, backoff, now, wait_any
-from .transport import ATTEMPT_TIMEOUT, KEEPALIVE, Request, Transport, log, request_id
+from .transport import ATTEMPT_TIMEOUT, KEEPALIVE, Request, Transport, request_id
 from .wire import Json
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
@@ -24,6 +27,8 @@ _CLOCK_INTERVAL = 1.0
 # How long the watch waits for a renewal after a failover. If all clients of a failed member reopened their streams at
 # once, the TLS handshakes would make their renewals time out.
 _WATCH_DEFERRAL = 3.0
+# Consecutive restarts of one task, which take 3 to 6 s, after which the session ends.
+_MAX_RESTARTS = 9
 
 
 class Tenure:
@@ -184,9 +189,26 @@ class Session:
         self._strays: set[tuple[str, str, int]] = set()
         self._undelivered: list[Entry] = []
         self._vacated = Signal()
-        spawn(self._keep_deadline())
-        spawn(self._renew(sent))
-        spawn(self._watch())
+        self._run("deadline timer", self._keep_deadline)
+        self._renewal = self._run("renewal", lambda: self._renew(sent))
+        self._run("watch", self._watch)
+
+    def _run(self, name: str, run: Callable[[], Awaitable[object]]) -> asyncio.Task[None]:
+        """Starts a task that the session cannot do without."""
+        task = self._spawn(supervise(f"the {name} of session {self.id}", run, _MAX_RESTARTS))
+        task.add_done_callback(self._on_task_end)
+        return task
+
+    def _on_task_end(self, task: asyncio.Task[None]) -> None:
+        if self.ended.is_set() or not (task.cancelled() or task.exception()):
+            return
+        self._renewal.cancel()
+        error = Lost("a background task of the session failed or was cancelled", "RENEWAL_FAILED")
+        if task.cancelled():
+            # A program that cancels all tasks, as `asyncio.run` does on exit, can still release its holds.
+            task.get_loop().call_later(self._deadline - now(), self.end, error)
+        else:
+            self.end(error)
 
     @property
     def inherited(self) -> bool:
@@ -276,7 +298,7 @@ class Session:
         self._vacated._pulse()
         if not entry.sent or self._transport.closed:
             return
-        delivery = self._spawn(self._deliver(entry))
+        delivery = self._run("release", lambda: self._deliver(entry))
         try:
             await wait_any(now() + CLEANUP_TIMEOUT if hurry else math.inf, delivery, self.ended)
         except asyncio.CancelledError:
@@ -290,7 +312,7 @@ class Session:
         log.warning("the release of the hold with token %d is not confirmed; retrying in the background", entry.token)
         self._undelivered.append(entry)
         if len(self._undelivered) == 1:
-            self._spawn(self._redeliver())
+            self._run("release", self._redeliver)
 
     async def _redeliver(self) -> None:
         """Retries releases for as long as the session lives, because renewing it keeps their locks held."""
@@ -391,7 +413,7 @@ class Session:
                     claim.lose(Lost("the job was cancelled, or another client ended its claim", "JOB_REMOVED"))
             if strays := listed - self._claims.keys() - self._strays:
                 self._strays |= strays
-                self._spawn(self._return_strays(strays, self.polls.copy()))
+                self._run("job return", functools.partial(self._return_strays, strays, self.polls.copy()))
         return False
 
     async def _return_strays(self, strays: set[tuple[str, str, int]], polls: set[Signal]) -> None:

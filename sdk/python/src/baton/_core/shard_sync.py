@@ -8,9 +8,11 @@ from collections.abc import Callable
 from ..errors import BatonError, Lost, OutcomeUnknown, Unavailable
 from . import wire
 from .engine import Engine
-from .session import _CLOCK_INTERVAL, Entry, Session
+from .log import log
+from .session import _CLOCK_INTERVAL, _MAX_RESTARTS, Entry, Session
+from .supervisor import supervise
 from .timing import Interrupted, Signal, Slots, backoff, now, wait_any
-from .transport import ATTEMPT_TIMEOUT, Request, log
+from .transport import ATTEMPT_TIMEOUT, Request
 from .wire import Json
 
 _RELEASE_BATCH = 1000
@@ -88,9 +90,9 @@ class ShardSync:
 
     async def run(self) -> None:
         """Returns once the worker has left and owns nothing, or the session has ended."""
-        timer = self._engine.spawn(self._keep_deadline())
+        timer = self._engine.spawn(supervise(f"the deadline timer of {self._scope}", self._keep_deadline))
         try:
-            await self._sync()
+            await supervise(f"the shard sync of {self._scope}", self._sync, _MAX_RESTARTS)
         finally:
             timer.cancel()
             for ownership in self._listed.values():
@@ -160,24 +162,27 @@ class ShardSync:
 
     async def release(self, ownership: Ownership) -> None:
         """Ends an ownership, retrying for as long as the session lives. Concurrent releases share a call."""
-        session, failures = self._session, 0
         self._unreleased.append({"shard": ownership.shard, "fencing_token": str(ownership.token)})
         await self._releasing.acquire(math.inf)
         try:
             body = {**self._scope, "shards": self._unreleased[:_RELEASE_BATCH]}
             del self._unreleased[:_RELEASE_BATCH]
-            while body["shards"] and not session.error():
-                try:
-                    await self._engine.send(Request("/v1/shards/release", body, until=(session.ended,)))
-                    return
-                except Interrupted:
-                    return
-                except BatonError as error:
-                    log.warning("cannot release shards of %s; retrying: %s", self._scope, error)
-                    session.note(error)
-                    await wait_any(now() + backoff(failures), session.ended)
-                    failures += 1
+            await supervise(f"the shard release of {self._scope}", lambda: self._send_release(body))
         finally:
             self._releasing.release()
             self._unfinished -= 1
             self._stop_if_done()
+
+    async def _send_release(self, body: Json) -> None:
+        session, failures = self._session, 0
+        while body["shards"] and not session.error():
+            try:
+                await self._engine.send(Request("/v1/shards/release", body, until=(session.ended,)))
+                return
+            except Interrupted:
+                return
+            except BatonError as error:
+                log.warning("cannot release shards of %s; retrying: %s", self._scope, error)
+                session.note(error)
+                await wait_any(now() + backoff(failures), session.ended)
+                failures += 1

@@ -12,6 +12,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
+from .log import log
+
 T = TypeVar("T")
 
 
@@ -59,7 +61,11 @@ class Signal:
         if not self._is_set:
             self._is_set = True
             for callback in self._callbacks.copy():
-                callback()
+                try:
+                    callback()
+                except Exception:
+                    # The signal fires only once, so the other subscribers must not miss it.
+                    log.exception("a signal's subscriber failed")
 
     def _clear(self) -> None:
         self._is_set = False

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 import math
 import os
 import ssl
@@ -16,10 +15,9 @@ from . import wire
 from .config import Config, Endpoint
 from .dial import Address, Dialer
 from .http import Connection
+from .log import log
 from .timing import Expired, Interrupted, Signal, Slots, backoff, now, race, wait_any
 from .wire import Json
-
-log = logging.getLogger("baton")
 
 ATTEMPT_TIMEOUT = 1.5
 KEEPALIVE = 10.0

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
 from .._core import timing, wire
-from .._core.transport import log
+from .._core.log import log
 from ..errors import Closed
 from . import green
 
@@ -195,7 +195,14 @@ class _Loop:
             self._thread = threading.current_thread()
         if green.is_patched():
             green.isolate_loop()
-        loop.run_until_complete(self._main())
+        main = loop.create_task(self._main())
+        while not main.done():
+            try:
+                loop.run_until_complete(main)
+            except (SystemExit, KeyboardInterrupt):
+                # Only a greenlet gets these from a signal handler. In a thread, they come from a callback or a logger.
+                if green.is_patched():
+                    raise
         loop.close()
         self.callbacks.shut_down()
 

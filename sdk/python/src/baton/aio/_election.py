@@ -8,8 +8,8 @@ from typing import TypeVar
 
 from .._core.claimant import Claimant, Ticket
 from .._core.engine import EngineRef
+from .._core.log import log
 from .._core.timing import backoff, now, wait_any
-from .._core.transport import log
 from .._core.wire import Json
 from ..errors import BatonError, Closed, Lost, OutcomeUnknown, Unavailable
 from ..records import Leader

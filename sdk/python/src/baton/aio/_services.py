@@ -8,9 +8,10 @@ from collections.abc import Generator, Mapping
 from typing import Any, TypeVar
 
 from .._core.engine import EngineRef
+from .._core.log import log
 from .._core.session import Entry
+from .._core.supervisor import supervise
 from .._core.timing import Signal, Slots, backoff, now, wait_any
-from .._core.transport import log
 from .._core.wire import Json
 from ..errors import BatonError, Closed, Denied, Invalid, Lost, QuotaExceeded
 from ..records import Instance, Status
@@ -40,7 +41,7 @@ class Membership:
     async def __aenter__(self: M) -> M:
         if self._entry is None:
             await self._publish(None)
-            self._engine().spawn(self._maintain())
+            self._engine().spawn(supervise(f"the registration {self._body}", self._maintain))
         return self
 
     async def __aexit__(self, *raised: object) -> None:

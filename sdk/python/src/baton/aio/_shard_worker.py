@@ -12,10 +12,10 @@ from typing import Any
 from .._core import wire
 from .._core.claimant import Claimant, Ticket
 from .._core.engine import EngineRef
+from .._core.log import log
 from .._core.session import Entry
 from .._core.shard_sync import Ownership, ShardSync, is_transient
 from .._core.timing import Signal, backoff, now, uncancellable, wait_any
-from .._core.transport import log
 from .._core.work import current_enclosure
 from ..errors import BatonError, Closed, Conflict, Handoff, Lost
 from ..records import Data

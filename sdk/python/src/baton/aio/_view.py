@@ -8,8 +8,10 @@ from collections.abc import AsyncIterator, Callable, Generator
 from typing import Any, Generic, TypeVar
 
 from .._core.engine import Engine, EngineRef
+from .._core.log import log
+from .._core.supervisor import supervise
 from .._core.timing import Interrupted, Signal, backoff, now, wait_any
-from .._core.transport import Request, log, max_silence
+from .._core.transport import Request, max_silence
 from .._core.wire import Json
 from ..errors import BatonError, Closed
 
@@ -98,7 +100,7 @@ class View(Generic[T]):
         engine = self._engine()
         engine.ensure_open()
         self._follower, self._settled, self._current_until = engine, Signal(), -math.inf
-        engine.spawn(self._follow())
+        engine.spawn(supervise(self._name, self._follow))
 
     def _resume(self) -> None:
         """Starts again in a forked child, once that runs an event loop."""

@@ -11,9 +11,10 @@ from typing import Any, TypedDict
 from .._core import wire
 from .._core.config import default_label
 from .._core.engine import EngineRef
+from .._core.log import log
 from .._core.session import CLEANUP_TIMEOUT, Session, Tenure
 from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
-from .._core.transport import Request, log, request_id
+from .._core.transport import Request, request_id
 from .._core.wire import Json
 from .._core.work import current_enclosure, open_blocks
 from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, Lost, Unsupported

@@ -1,0 +1,22 @@
+"""The SDK's logger."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import traceback
+from typing import Any
+
+
+class _Contained(logging.LoggerAdapter):  # type: ignore[type-arg]  # Not generic before Python 3.11.
+    """Keeps an exception of the application's log handler or filter from aborting a failover or a release."""
+
+    def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:
+        try:
+            self.logger.log(level, msg, *args, stacklevel=2, **kwargs)
+        except Exception:
+            with contextlib.suppress(Exception):
+                traceback.print_exc()
+
+
+log = _Contained(logging.getLogger("baton"), {})
