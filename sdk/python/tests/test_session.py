@@ -214,3 +214,15 @@ def test_watch_follows_a_renewal_after_a_failover(baton_server, proxy, name):
             proxy.cut()
             eventually(lambda: second.seen("/v1/session/watch"))
             assert second.requests[0].path == "/v1/session/renew"
+
+
+def test_name_warning_is_logged_when_its_text_changes(proxy, other, name, caplog):
+    def watch(request):
+        eventually(lambda: proxy.seen("/v1/session/acquire"))
+        statuses = [{"state": "WAITING", "warning": text} for text in ("a", "a", "b", "", "b")] + [{"state": "LOST"}]
+        return reply({"result": {"holds": [{"id": "1", **status} for status in statuses]}})
+
+    proxy.once("/v1/session/watch", watch)
+    with other.lock(name), baton.Client(proxy.endpoint) as client, pytest.raises(baton.Lost):
+        client.lock(name).acquire()
+    assert caplog.messages == ["a", "b", "b"]

@@ -140,6 +140,7 @@ class Entry(Tenure):
         # Whether the server may know the ID.
         self.sent = False
         self._streamed = False
+        self._warning = ""
 
     def fences(self) -> list[Entry]:
         """Returns the holds that a fenced write compares: this one, and its session's unreleased enclosing ones."""
@@ -162,6 +163,10 @@ class Entry(Tenure):
             self.draining = bool(status.get("draining"))
             self.updated._pulse()
         self._streamed |= streamed
+        if streamed and (warning := status.get("warning", "")) != self._warning:
+            self._warning = warning
+            if warning:
+                log.warning("%s", warning)
         if status.get("state") == "HELD":
             self.granted._set()
         elif status.get("exceeds_limit"):
