@@ -1,6 +1,6 @@
 import { isAborted, onAbort, sleep, type Signals } from "./async.js";
 import { WAIT_RULES, type Core, type SignalOptions, type WaitOptions } from "./core.js";
-import { isPermanent, Lost, messageOf } from "./errors.js";
+import { isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
 import { acquire, type Grant, type Resource } from "./grant.js";
 import { acquireHold, Hold, runUnder } from "./hold.js";
 import { RETRY_PAUSE } from "./session.js";
@@ -8,6 +8,9 @@ import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import { Feed, type View } from "./view.js";
 import { int64, type Place } from "./wire.js";
+
+/** Minimum pause after an outage has ended a term. The callback may fail again at once, for example on a call to another cluster. */
+const OUTAGE_PAUSE = 200;
 
 /** The leader of an election. */
 export interface Leader {
@@ -57,9 +60,9 @@ export class Election {
   }
 
   /**
-   * Runs `callback` whenever this client leads, and campaigns again after a loss, once the callback has settled. Settles like the
-   * callback if that ends while the client still leads. Aborting `signal` or closing the client aborts the leadership's signal, waits
-   * for the callback, resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
+   * Runs `callback` whenever this client leads. Campaigns again once the callback has settled after a loss, or has thrown `Unavailable`
+   * or `OutcomeUnknown`. Otherwise settles like the callback. Aborting `signal` or closing the client aborts the leadership's signal,
+   * waits for the callback, resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
    */
   async run<T>(value: string, callback: Callback<T>, options: SignalOptions = {}): Promise<T | undefined> {
     validate.text(value, "value");
@@ -110,9 +113,11 @@ export class Election {
       try {
         return await runUnder(this.#core, grant, new Leadership(this.#core, grant), callback);
       } catch (error) {
+        const isOutage = error instanceof Unavailable || error instanceof OutcomeUnknown;
         // Work that is told to stop fails in many ways, so any error after a loss is only logged.
-        if (!grant.wasLost) throw error;
+        if (!grant.wasLost && !isOutage) throw error;
         if (error !== stopping && !(error instanceof Error && error.cause === stopping)) warn("the term has ended", error);
+        if (isOutage) await sleep(OUTAGE_PAUSE * (1 + Math.random()), signals);
       } finally {
         unsubscribe();
       }

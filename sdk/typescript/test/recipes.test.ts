@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Busy, Invalid, Lost, type Instance } from "baton-client";
+import { Busy, Invalid, Lost, type Instance, OutcomeUnknown, Unavailable } from "baton-client";
 
 import { aborted, collect, connect, expireSession, Gate, mock, post, server, unique, until } from "./support.js";
 
@@ -44,6 +44,16 @@ test("run rejects with the error of a callback that still leads", async (t) => {
     (await connect(t)).election(unique()).run("a", () => Promise.reject(error)),
     error,
   );
+});
+
+test("a leader whose callback ends with an outage campaigns again", async (t) => {
+  const errors = [new Unavailable("down"), new OutcomeUnknown("down")];
+  const lead = (): string => {
+    const error = errors.pop();
+    if (error) throw error;
+    return "led";
+  };
+  assert.equal(await (await connect(t)).election(unique()).run("a", lead), "led");
 });
 
 test("close tells a leader to stop, and resigns only after its work has ended", async (t) => {
