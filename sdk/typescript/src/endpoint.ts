@@ -3,9 +3,11 @@
 import { readFileSync } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
+import type { Socket } from "node:net";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { urlToHttpOptions } from "node:url";
 
+import { Addresses } from "./addresses.js";
 import { after, onAbort, type Cleanup, type Signals } from "./async.js";
 import { now } from "./clock.js";
 import { Invalid, messageOf } from "./errors.js";
@@ -73,6 +75,9 @@ export class Endpoint {
   readonly #tls: TlsSettings | undefined;
   readonly #agent: http.Agent;
   readonly #renewalAgent: http.Agent;
+  readonly #addresses = new Addresses();
+  /** Connections that were busy during a failover. Reusing one could lead back to the failed address. */
+  readonly #retired = new WeakSet<Socket>();
   #context: SecureContext | undefined;
 
   constructor(
@@ -83,6 +88,9 @@ export class Endpoint {
     const Agent = this.#tls ? https.Agent : http.Agent;
     this.#agent = new Agent({ keepAlive: true, noDelay: true, maxFreeSockets: POOL_SIZE });
     this.#renewalAgent = new Agent({ keepAlive: true, noDelay: true });
+    for (const agent of [this.#agent, this.#renewalAgent]) {
+      agent.on("free", (socket: Socket) => this.#retired.has(socket) && socket.destroy());
+    }
   }
 
   send(request: Request): Exchange {
@@ -93,6 +101,7 @@ export class Endpoint {
     const options = {
       hostname,
       port,
+      lookup: this.#addresses.lookup,
       method: "POST",
       path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
       agent: request.isRenewal ? this.#renewalAgent : this.#agent,
@@ -102,6 +111,14 @@ export class Endpoint {
     this.#context ??= loadContext(this.#tls);
     const secure = { ...options, secureContext: this.#context, rejectUnauthorized: !this.#tls.skipVerify };
     return new Exchange(https.request(secure), request, "secureConnect");
+  }
+
+  /** Makes later calls prefer other addresses than those of a failed exchange. */
+  avoid({ addresses }: Exchange): void {
+    if (!this.#addresses.hasAlternatives) return;
+    this.#addresses.markFailed(addresses);
+    const busy = [this.#agent, this.#renewalAgent].flatMap((agent) => Object.values(agent.sockets).flat());
+    for (const socket of busy) if (socket) this.#retired.add(socket);
   }
 
   /** Drops the idle connections after a failure, and rereads the TLS files in case they were rotated. */
@@ -139,6 +156,8 @@ function loadContext(tls: TlsSettings): SecureContext {
 
 /** One request and its response. The methods throw only `Refusal` and `Failure`. Call `close` when done. */
 export class Exchange {
+  /** The address that the connection tried first, and the one that it reached. */
+  readonly addresses = new Set<string>();
   readonly #outgoing: http.ClientRequest;
   readonly #path: string;
   readonly #wasServed: boolean;
@@ -170,8 +189,15 @@ export class Exchange {
     this.#expect("connection", limit(request.dialTimeout));
     outgoing.on("socket", (socket) => {
       socket.unref();
-      if (outgoing.reusedSocket) onConnected();
-      else socket.once(connectEvent, onConnected);
+      const note = (address: string | undefined): void => void (address && this.addresses.add(address));
+      if (outgoing.reusedSocket) {
+        note(socket.remoteAddress);
+        onConnected();
+      } else {
+        socket.once("lookup", (_, address) => note(address));
+        socket.once("connect", () => note(socket.remoteAddress));
+        socket.once(connectEvent, onConnected);
+      }
     });
     if (outgoing.hasHeader("Expect")) outgoing.on("continue", upload);
     else upload();

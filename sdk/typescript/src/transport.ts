@@ -314,7 +314,8 @@ export class Transport {
     await sleep(Math.min(backoff, call.remaining()), call.signals);
   }
 
-  #onFailure(call: Call, { route, began }: Attempt, failure: Failure): void {
+  #onFailure(call: Call, attempt: Attempt, failure: Failure): void {
+    const { route, began } = attempt;
     const { endpoint } = route;
     call.mayHaveEffect ||= failure.mayBeSent;
     if (failure.kind === "stale") return endpoint.reset();
@@ -325,10 +326,11 @@ export class Transport {
     // Keep the more informative failure if this attempt was merely cut short.
     if (route.left.signal.aborted || call.remaining() <= 0) endpoint.lastFailure ??= failure.message;
     else endpoint.lastFailure = failure.message;
-    this.#leave(route);
+    this.#leave(attempt);
   }
 
-  #onRefusal(call: Call, { route, token }: Attempt, { reason, message }: Refusal): void {
+  #onRefusal(call: Call, attempt: Attempt, { reason, message }: Refusal): void {
+    const { route, token } = attempt;
     const final = (): Error => serverError(reason, message, call.options.requestId !== undefined);
     switch (reason) {
       case "UNAUTHENTICATED":
@@ -338,14 +340,14 @@ export class Transport {
         break;
       case "UNSUPPORTED":
         if (call.unsupported.add(route.endpoint).size === this.#endpoints.length) throw final();
-        this.#leave(route);
+        this.#leave(attempt);
         break;
       case "OUTCOME_UNKNOWN":
         call.mayHaveEffect = true;
-        this.#leave(route);
+        this.#leave(attempt);
         break;
       case "UNAVAILABLE":
-        this.#leave(route);
+        this.#leave(attempt);
         break;
       case "SUPERSEDED":
         call.mayHaveEffect = true;
@@ -361,10 +363,11 @@ export class Transport {
   }
 
   /** Moves on to the next endpoint, unless a concurrent call already has. */
-  #leave(route: Route): void {
+  #leave({ route, exchange }: Attempt): void {
     if (route !== this.#route) return;
     this.#route = this.#routeTo(this.#endpoints.indexOf(route.endpoint) + 1);
     if (this.#proven.signal.aborted) this.#proven = new AbortController();
+    route.endpoint.avoid(exchange);
     route.endpoint.reset();
     route.left.abort();
   }

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
@@ -57,6 +58,30 @@ test("the client stays at the endpoint that it failed over to", async (t) => {
   await client.capabilities();
   assert.equal(first.calls.length, 1);
 });
+
+test(
+  "a failover moves to the name's next address, and keeps the name in the Host header",
+  { skip: process.platform !== "linux" && "needs 127.0.0.2" },
+  async (t) => {
+    const seen: string[] = [];
+    let port = 0;
+    const addresses = ["127.0.0.1", "127.0.0.2"].map((address) => ({ address, family: 4 }));
+    for (const { address } of addresses) {
+      const listener = createServer((request, response) => {
+        seen.push(`${request.headers.host} at ${address}`);
+        response.writeHead(address === "127.0.0.1" ? 502 : 200).end("{}");
+      });
+      await once(listener.listen(port, address), "listening");
+      t.after(() => listener.close());
+      port = (listener.address() as { port: number }).port;
+    }
+    t.mock.method(dns, "lookup", (_: string, __: object, done: (error: null, all: object) => void) =>
+      setImmediate(done, null, addresses),
+    );
+    await (await connect(t, { endpoints: `baton.test:${port}`, commandTimeout: 3000 })).capabilities();
+    assert.deepEqual(seen, [`baton.test:${port} at 127.0.0.1`, `baton.test:${port} at 127.0.0.2`]);
+  },
+);
 
 test("Unavailable names each endpoint, for a write that was never sent and for a lock", async (t) => {
   const endpoints = [await refusingEndpoint(), await refusingEndpoint()];
