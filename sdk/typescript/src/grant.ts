@@ -60,6 +60,7 @@ export class Grant extends Tenure implements TrackedHold {
   #released: Promise<Lost | undefined> | undefined;
   #letExit: Cleanup | undefined;
   #hasStreamedStatus = false;
+  #warning: string | undefined;
 
   constructor(
     session: Session,
@@ -85,6 +86,10 @@ export class Grant extends Tenure implements TrackedHold {
       return this.lose(loss);
     }
     if (this.#lost) return;
+    if (isStreamed && status.warning !== this.#warning) {
+      this.#warning = status.warning;
+      if (status.warning) this.session.warn(`${this.description}: ${status.warning}`);
+    }
     if (status.release_requested) this.releaseRequested.abort(status.release_requested.reason ?? "");
     if (status.state === "HELD") {
       this.token = int64(status.fencing_token);

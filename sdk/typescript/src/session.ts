@@ -2,7 +2,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-import { after, foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { foreground, race, sleep, TIMED_OUT, type Signals } from "./async.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import type { Settings } from "./settings.js";
@@ -41,8 +41,8 @@ function claimKey(queue: string | undefined, id: string | undefined, token: bigi
 }
 
 export class Session {
+  readonly warn: Settings["warn"];
   readonly #transport: Transport;
-  readonly #warn: Settings["warn"];
   readonly #ttl: number;
   readonly #onClosed: () => void;
   readonly #ended = new AbortController();
@@ -53,7 +53,6 @@ export class Session {
   #lastHoldId = 0n;
   /** The deadline is `safeMs` after `sent` was started. */
   #lease: { sent: Stopwatch; safeMs: number };
-  #cancelTimer: Cleanup | undefined;
   #closing: Promise<void> | undefined;
   #isReturningStrays = false;
 
@@ -65,13 +64,11 @@ export class Session {
     onClosed: () => void,
   ) {
     this.#transport = transport;
-    this.#warn = settings.warn;
+    this.warn = settings.warn;
     this.#ttl = lease.ttl;
     this.#lease = lease;
     this.#onClosed = onClosed;
-    this.#watchDeadline();
-    void this.#renew();
-    void this.#watch();
+    for (const task of [this.#watchDeadline(), this.#renew(), this.#watch()]) this.#supervise(task);
   }
 
   /** Aborts with `Lost` when the session ends. */
@@ -91,7 +88,6 @@ export class Session {
   /** Stops renewing, and tells all holds and claims. The server's session is closed once their work has returned. */
   end(error: Lost): void {
     if (this.ended.aborted) return;
-    this.#cancelTimer?.();
     this.#ended.abort(error);
     for (const dependent of [...this.#holds.values(), ...this.#claims.values()]) dependent.lose(error);
     this.#closeIfUnused();
@@ -131,7 +127,7 @@ export class Session {
     } catch (error) {
       this.endIfExpired(error);
       if (error instanceof Lost && error.code === "SESSION_EXPIRED" && error.reason !== undefined) return error;
-      if (this.#undelivered.add(id).size === 1) void this.#deliverReleases();
+      if (this.#undelivered.add(id).size === 1) this.#supervise(this.#deliverReleases());
       return undefined;
     }
   }
@@ -179,10 +175,17 @@ export class Session {
     return this.#lease.safeMs - this.#lease.sent.elapsed();
   }
 
-  #watchDeadline(): void {
-    this.#cancelTimer = after(Math.min(this.#remaining(), DEADLINE_CHECK_INTERVAL), () => {
-      if (this.isAlive()) this.#watchDeadline();
+  /** Ends the session if a background task fails beyond its own retries, so that renewals never continue without it. */
+  #supervise(task: Promise<void>): void {
+    task.catch((cause: unknown) => {
+      const message = `the background work of session ${this.id} failed: ${messageOf(cause)}`;
+      this.warn(message);
+      this.end(new Lost("RENEWAL_FAILED", message, { cause }));
     });
+  }
+
+  #watchDeadline(): Promise<void> {
+    return this.#repeat("check the deadline of", () => sleep(Math.min(this.#remaining(), DEADLINE_CHECK_INTERVAL), [this.ended]));
   }
 
   async #renew(): Promise<void> {
@@ -227,7 +230,7 @@ export class Session {
       }
     }
     const unknown = [...listed].filter(([key]) => !this.#claims.has(key));
-    if (unknown.length > 0 && !this.#isReturningStrays) void this.#returnStrays(unknown);
+    if (unknown.length > 0 && !this.#isReturningStrays) this.#supervise(this.#returnStrays(unknown));
   }
 
   /** Returns jobs that no worker knows of. A frozen member can serve an old attempt of a poll after its retry was answered. */
@@ -262,13 +265,19 @@ export class Session {
   }
 
   async #repeat(action: string, step: () => Promise<void>): Promise<void> {
-    while (this.isAlive()) await step().catch((error: unknown) => this.#pauseAfter(action, error));
+    while (this.isAlive()) {
+      try {
+        await step();
+      } catch (error) {
+        await this.#pauseAfter(action, error);
+      }
+    }
   }
 
   async #pauseAfter(action: string, error: unknown): Promise<void> {
     this.endIfExpired(error);
     if (!this.isAlive()) return;
-    this.#warn(`cannot ${action} session ${this.id}, retrying: ${messageOf(error)}`);
+    this.warn(`cannot ${action} session ${this.id}, retrying: ${messageOf(error)}`);
     await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [this.ended]);
   }
 }

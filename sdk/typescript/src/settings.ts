@@ -102,11 +102,8 @@ export function resolveSettings(given: ClientOptions): Settings {
     closeTimeout:
       given.closeTimeout ?? variable("CLOSE_TIMEOUT", (value, field) => parseDuration(value, field, true), ["BATON_"]) ?? 30_000,
     warn: (message) => {
-      try {
-        logger.warn(`baton: ${message}`);
-      } catch {
-        // A broken logger must not end the renewals.
-      }
+      // A logger that throws or rejects must not end the renewals, or the process.
+      new Promise((resolve) => resolve(logger.warn(`baton: ${message}`))).catch(() => undefined);
     },
   };
 }

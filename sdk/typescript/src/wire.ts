@@ -16,6 +16,7 @@ export interface HoldStatus {
   release_requested?: { reason?: string };
   draining?: boolean;
   exceeds_limit?: boolean;
+  warning?: string;
 }
 
 export interface Place {

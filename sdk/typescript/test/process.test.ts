@@ -63,6 +63,27 @@ test("many requests can share one signal without a warning", async () => {
   assert.equal(await program(body), "40");
 });
 
+test("a logger that rejects does not crash the process", async () => {
+  const body = `
+    const logging = new Client({ closeTimeout: 0, logger: { warn: () => Promise.reject(new Error("broken")) } });
+    await logging.locks.request("${unique()}", () => logging.close()).catch((error) => console.log(error.name));`;
+  assert.equal(await program(body), "Lost");
+});
+
+test(
+  "a session whose background work cannot continue ends and signals the loss",
+  { skip: process.platform !== "linux" },
+  async () => {
+    const body = `
+    import os from "node:os";
+    const log = [];
+    const lock = await new Client({ logger: { warn: (line) => log.push(line) } }).locks.acquire("${unique()}");
+    lock.signal.onabort = () => console.log(lock.signal.reason.code, log.join());
+    os.uptime = () => { throw new Error("no clock"); };`;
+    assert.match(await program(body), /^RENEWAL_FAILED .*no clock/);
+  },
+);
+
 test("import and require give the same classes", async () => {
   const body = `
     import { createRequire } from "node:module";

@@ -103,6 +103,22 @@ test("after a failover, the session's stream reopens only once the endpoint has 
   assert.equal(second.calls[0]?.path, RENEW);
 });
 
+test("a waiter logs the server's warning whenever it changes", async (t) => {
+  const statuses = [...["a", "a", "b", undefined, "b"].map((warning) => ({ state: "WAITING", warning })), { state: "HELD" }];
+  const [log, joined] = [[] as string[], new Gate()];
+  const fake = await mock(t, (call) => {
+    if (call.path === ACQUIRE) joined.open();
+    if (call.path !== WATCH) return call.reply(200, { session: "1", ttl_ms: 60_000, safe_ms: 54_000 });
+    const holds = statuses.map((status) => ({ id: "1", ...status }));
+    void joined.opened.then(() => call.response.write(`${JSON.stringify({ result: { holds } })}\n`));
+  });
+  await (await connect(t, { endpoints: fake.endpoint, logger: { warn: (line) => log.push(line) } })).locks.acquire("orders");
+  assert.deepEqual(
+    log,
+    ["a", "b", "b"].map((warning) => `baton: lock "orders": ${warning}`),
+  );
+});
+
 test("a session ID above 2^53 is sent back exactly", async (t) => {
   const session = "9223372036854775783";
   const responses: Record<string, object> = {
