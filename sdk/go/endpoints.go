@@ -33,6 +33,7 @@ var errFailedOver = errors.New("the client has failed over to another endpoint")
 
 type endpoint struct {
 	url     string
+	dialer  dialer
 	pools   [laneCount]*http.Transport
 	failure error // the last one, or nil after a success; guarded by endpoints.mu
 }
@@ -72,11 +73,11 @@ func newEndpoints(o Options) (*endpoints, error) {
 		if err != nil {
 			return nil, err
 		}
-		member := &endpoint{url: base}
+		member := &endpoint{url: base, dialer: dialer{timeout: o.DialTimeout}}
 		for lane, idle := range [laneCount]int{laneShort: shortCallsMax, laneRenewal: 1, laneLong: 2} {
 			// A custom dialer also disables HTTP/2, under which all calls would share one connection.
 			member.pools[lane] = &http.Transport{
-				DialContext:         (&net.Dialer{Timeout: o.DialTimeout}).DialContext,
+				DialContext:         member.dialer.dial,
 				TLSClientConfig:     o.TLS.Clone(),
 				TLSHandshakeTimeout: o.DialTimeout,
 				MaxIdleConnsPerHost: idle,
@@ -144,6 +145,11 @@ func (e *endpoints) current() *route {
 	return e.route
 }
 
+// canFailOver reports whether there is more than one endpoint or address.
+func (e *endpoints) canFailOver() bool {
+	return len(e.all) > 1 || e.all[0].dialer.hasSeveralAddresses()
+}
+
 // awaitServing waits until the current endpoint has served a call, the timeout passes, or ctx ends.
 func (e *endpoints) awaitServing(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -161,12 +167,14 @@ func (e *endpoints) awaitServing(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// fail moves to the next endpoint, unless another call has already left r. It reports whether it moved.
-func (e *endpoints) fail(r *route, failure error) bool {
+// fail marks the address of the failed connection and moves to the next endpoint, unless another call has already left r.
+// It reports whether it moved.
+func (e *endpoints) fail(r *route, address string, failure error) bool {
 	e.mu.Lock()
 	moves := e.route == r
 	if moves {
 		r.failure = failure
+		r.dialer.markFailed(address)
 		e.moveTo((r.index + 1) % len(e.all))
 	}
 	e.mu.Unlock()

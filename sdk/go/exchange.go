@@ -53,6 +53,8 @@ type exchange struct {
 	started instant
 	// sends counts how often the request may have reached the server. net/http resends it if a pooled connection breaks.
 	sends atomic.Int32
+	// address is that of the connection, or "" while there is none.
+	address string
 
 	ctx     context.Context
 	timer   *time.Timer // aborts the exchange
@@ -83,7 +85,10 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 	if req.isNative() {
 		url += "?fieldValidation=Strict"
 	}
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { x.sends.Add(1) }}
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		x.sends.Add(1)
+		x.address = got.Conn.RemoteAddr().String()
+	}}
 	out, err := http.NewRequestWithContext(httptrace.WithClientTrace(x.ctx, trace), http.MethodPost, url, bytes.NewReader(payload))
 	if err != nil {
 		return err

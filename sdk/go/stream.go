@@ -44,7 +44,7 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 			case ctx.Err() != nil, reason == reasonUnauthenticated, reason == reasonOverloaded, errors.Is(err, io.EOF):
 				// The endpoint is not at fault, and the next call handles each of these.
 			case isRetriable(err):
-				t.failOver(x.route, err)
+				t.failOver(x.route, x.address, err)
 			default:
 				yield(none, err)
 				return

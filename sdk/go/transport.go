@@ -91,6 +91,7 @@ type retrier struct {
 
 	failures map[*endpoint]error // the last one of each endpoint
 	last     error
+	address  string // of the last attempt
 	// The numbers of failovers, timeouts, backoffs and rejected tokens so far.
 	failovers, timeouts, backoffs, logins int
 	inDoubt                               bool
@@ -112,7 +113,7 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 		defer cancel()
 	}
 	base := cmp.Or(req.attemptTimeout, firstAttemptTimeout)
-	if deadline, ok := limit.Deadline(); ok && len(t.endpoints.all) > 1 {
+	if deadline, ok := limit.Deadline(); ok && t.endpoints.canFailOver() {
 		// Otherwise, calls with short deadlines would never leave a silent endpoint.
 		base = min(base, max(time.Until(deadline)/2, attemptTimeoutMin))
 	}
@@ -160,6 +161,7 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 
 // attempt logs in if necessary, and sends the request once.
 func (r *retrier) attempt(ctx, limit context.Context, route *route, timeout time.Duration) (*exchange, error) {
+	r.address = ""
 	token, err := r.auth.current(limit, r.req.path, route, timeout)
 	if err != nil {
 		return nil, err
@@ -175,6 +177,7 @@ func (r *retrier) attempt(ctx, limit context.Context, route *route, timeout time
 		return x, nil
 	}
 	x.close()
+	r.address = x.address
 	r.inDoubt = r.inDoubt || x.sends.Load() > 1
 	switch e := detailsOf(err); {
 	case e.Reason == "":
@@ -215,7 +218,7 @@ func (r *retrier) handle(route *route, err error) (pause bool, final error) {
 	if err == errNoResponse {
 		r.timeouts++
 	}
-	r.failOver(route, err)
+	r.failOver(route, r.address, err)
 	if r.failures == nil {
 		r.failures = map[*endpoint]error{}
 	}
@@ -224,8 +227,8 @@ func (r *retrier) handle(route *route, err error) (pause bool, final error) {
 	return r.failovers%len(r.endpoints.all) == 0, r.hopeless()
 }
 
-func (t *transport) failOver(route *route, err error) {
-	if t.endpoints.fail(route, err) {
+func (t *transport) failOver(route *route, address string, err error) {
+	if t.endpoints.fail(route, address, err) {
 		t.log.Debug("baton: endpoint failed", "endpoint", route.url, "error", err)
 	}
 }
