@@ -76,11 +76,11 @@ func openSession(t *transport, background *taskGroup, ttl time.Duration, label s
 		claims:      map[claimID]*claim{},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	background.start(func() { s.renew(sent) })
-	background.start(s.enforceDeadline)
-	background.start(s.watch)
-	background.start(s.retryReleases)
-	background.start(s.returnStrays)
+	s.supervise("renewal", func() { s.renew(sent) }, 0)
+	s.supervise("deadline", s.enforceDeadline, 0)
+	s.supervise("watch", s.watch, 0)
+	s.supervise("release", s.retryReleases, 0)
+	s.supervise("stray job", s.returnStrays, 0)
 	return s, nil
 }
 
@@ -312,22 +312,27 @@ func (s *session) releaseLater(id uint64) {
 	notify(s.releaseDue)
 }
 
+// retryReleases keeps each ID listed until its release is delivered, so that a restart of the task loses none.
 func (s *session) retryReleases() {
 	s.keepTrying("baton: cannot release a hold", func() error {
-		select {
-		case <-s.ctx.Done():
-		case <-s.releaseDue:
-		}
 		s.lock()
-		ids := s.unreleased
-		s.unreleased = nil
+		ids := slices.Clone(s.unreleased)
 		s.unlock()
+		if len(ids) == 0 {
+			select {
+			case <-s.ctx.Done():
+			case <-s.releaseDue:
+			}
+		}
 		var failure error
 		for _, id := range ids {
 			if err := s.deliver(s.releaseRequest(id), nil); err != nil {
-				s.releaseLater(id)
 				failure = err
+				continue
 			}
+			s.lock()
+			s.unreleased = slices.DeleteFunc(s.unreleased, func(each uint64) bool { return each == id })
+			s.unlock()
 		}
 		return failure
 	})

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -145,6 +146,54 @@ func TestAnUndeliveredReleaseIsRetriedInTheBackground(t *testing.T) {
 	p.set("/v1/session/release", nil)
 	awaitLine(t, s, "a", 0)
 	ok(t, kept.Check())
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(line []byte) (int, error) { return f(line) }
+
+// crashingClient returns a client whose watch task logs a failure on each attempt, and whose logger then calls crash.
+func crashingClient(t *testing.T, p *proxy, crash func()) *baton.Client {
+	p.set("/v1/session/watch", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		respond(http.StatusForbidden, `{"code": 7, "message": "denied"}`)(w, r)
+	})
+	output := writerFunc(func(line []byte) (int, error) {
+		if bytes.Contains(line, []byte("cannot watch")) {
+			crash()
+		}
+		return len(line), nil
+	})
+	return p.client(t, baton.Options{Logger: slog.New(slog.NewTextHandler(output, nil))})
+}
+
+func TestTheWatchSurvivesACrashOfTheLogger(t *testing.T) {
+	ctx, s := start(t)
+	for name, crash := range map[string]func(){"panic": func() { panic("boom") }, "exit": runtime.Goexit} {
+		p, crashed := newProxy(t, s), make(chan struct{})
+		c := crashingClient(t, p, func() {
+			p.set("/v1/session/watch", nil)
+			close(crashed)
+			crash()
+		})
+		h := must(c.Lock(ctx, name))(t)
+		receive(t, crashed)
+		s.Revoke(h)
+		receive(t, h.Context().Done())
+		isLost(t, h.Check(), baton.LossReleased)
+	}
+}
+
+func TestASessionEndsIfItsWatchKeepsCrashing(t *testing.T) {
+	ctx, s := start(t)
+	acquired := make(chan struct{})
+	h, err := crashingClient(t, newProxy(t, s), func() {
+		<-acquired
+		runtime.Goexit()
+	}).Lock(ctx, "a")
+	close(acquired)
+	ok(t, err)
+	receive(t, h.Context().Done())
+	contains(t, h.Check().Error(), "watch task keeps failing")
 }
 
 func TestCloseLosesTheHoldsAndEndsAllCalls(t *testing.T) {

@@ -5,9 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"sync"
 	"time"
 )
@@ -164,7 +162,7 @@ func (w *shardRunner) handle(shard *Shard) {
 	err := errors.New("the handler has exited its goroutine")
 	defer func() {
 		if value := recover(); value != nil {
-			err = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+			err = crashError(value)
 		}
 		asked := shard.Check()
 		if errors.Is(asked, ErrLost) {

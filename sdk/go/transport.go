@@ -41,7 +41,7 @@ func newTransport(o Options) (*transport, error) {
 		endpoints:  endpoints,
 		auth:       newAuthenticator(o),
 		timeout:    o.Timeout,
-		log:        o.Logger,
+		log:        slog.New(guardedHandler{o.Logger.Handler()}),
 		shortCalls: make(semaphore, shortCallsMax),
 	}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())

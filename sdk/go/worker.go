@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -237,7 +236,7 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 	result := errors.New("the handler exited its goroutine")
 	defer func() {
 		if value := recover(); value != nil {
-			result = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+			result = crashError(value)
 		}
 		w.conclude(c, result, c.finish(lostError(LossClaimEnded, "the handler has returned")))
 	}()
