@@ -30,6 +30,9 @@ type Hold struct {
 	token                        int64
 	key                          []byte
 	releaseReason                *string
+
+	// warning is the latest one from the wait queue. Only the watch task uses it.
+	warning string
 }
 
 // holdStatus is the message HoldStatus.
@@ -42,6 +45,7 @@ type holdStatus struct {
 	ReleaseRequested *struct{ Reason string } `json:"release_requested"`
 	Draining         bool
 	ExceedsLimit     bool `json:"exceeds_limit"`
+	Warning          string
 }
 
 // newHold registers a hold under the next ID, and returns the ID of the session's innermost enclosing hold. It returns nil

@@ -280,24 +280,33 @@ func (s *session) watch() {
 				s.endIfExpired(err)
 				return err
 			}
-			s.apply(update)
+			for _, h := range s.apply(update) {
+				s.t.log.Warn("baton: "+h.warning, h.kind, h.name)
+			}
 		}
 		return nil
 	})
 }
 
-func (s *session) apply(update sessionUpdate) {
+// apply returns the waiters that have a new warning, which the caller logs without the mutex.
+func (s *session) apply(update sessionUpdate) (warned []*Hold) {
 	s.lock()
 	defer s.unlock()
 	for _, status := range update.Holds {
 		if h := s.holds[status.ID]; h != nil {
 			h.streamed = true
 			h.applyLocked(status)
+			if status.State == "WAITING" && status.Warning != h.warning {
+				if h.warning = status.Warning; h.warning != "" {
+					warned = append(warned, h)
+				}
+			}
 		}
 	}
 	if update.Claims != nil {
 		s.reconcileClaimsLocked(*update.Claims)
 	}
+	return warned
 }
 
 func (s *session) releaseRequest(id uint64) request {

@@ -148,6 +148,25 @@ func TestAnUndeliveredReleaseIsRetriedInTheBackground(t *testing.T) {
 	ok(t, kept.Check())
 }
 
+func TestAWaitersWarningIsLoggedWhenItChanges(t *testing.T) {
+	ctx, s := start(t)
+	must(s.Client.Lock(ctx, "a"))(t)
+	p, queued := newProxy(t, s), make(chan struct{})
+	p.once("/v1/session/watch", func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		<-queued
+		for _, warning := range []string{"first", "first", "", "second"} {
+			fmt.Fprintf(w, `{"result": {"holds": [{"id": "1", "state": "WAITING", "warning": %q}]}}`, warning)
+		}
+	})
+	lines, logger := newLog()
+	c := p.client(t, baton.Options{Logger: logger})
+	async(func() error { return c.WithLock(ctx, "a", nothing) })
+	awaitLine(t, s, "a", 2)
+	close(queued)
+	contains(t, receive(t, lines), `level=WARN msg="baton: first" lock=a`)
+	contains(t, receive(t, lines), "second")
+}
+
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(line []byte) (int, error) { return f(line) }
