@@ -8,6 +8,7 @@ mod members;
 pub(crate) mod overload;
 pub mod proposal;
 mod propose;
+mod propose_error;
 mod read_barrier;
 pub(crate) mod read_index;
 mod reserve;
@@ -49,7 +50,7 @@ pub use crate::core::read_index::ReadError;
 pub use crate::raft::Leadership;
 pub use leadership::{ForwardError, TransferError};
 pub use members::MembersError;
-pub use propose::ProposeError;
+pub use propose_error::ProposeError;
 pub use status::RaftStatus;
 
 /// Fixed properties of this member.

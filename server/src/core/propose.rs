@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::overload::Proposer;
 use super::proposal::Proposal;
-use super::{Committed, Core, Leadership};
+use super::{Committed, Core, Leadership, ProposeError};
 use crate::apply::pending_proposals::Outcome;
 use crate::base::chaos::{Point, guess_revision, reach};
 use crate::base::core_thread;
@@ -28,60 +28,6 @@ use crate::storage::flusher::QUEUE_BYTES_MAX;
 
 /// Delay before retrying a settle request to an unreachable leader.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Why a proposal failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// The state machine rejected the command. Nothing changed.
-    #[error(transparent)]
-    Refused(#[from] ApplyError),
-    /// Not proposed: too many committed entries are waiting to be applied.
-    #[error("too many requests")]
-    TooManyRequests,
-    /// Not proposed: the encoded command exceeds the size limit.
-    #[error("request is too large")]
-    TooLarge,
-    /// The proposal timed out. The outcome is unknown.
-    #[error("request timed out")]
-    Timeout,
-    /// The proposal timed out after being made around a leader failure. The outcome is unknown.
-    #[error("request timed out, possibly due to previous leader failure")]
-    TimeoutLeaderFailed,
-    /// The proposal timed out while no quorum was reachable. The outcome is unknown.
-    #[error("request timed out, possibly due to connection lost")]
-    TimeoutConnectionLost,
-    /// Not proposed: the cluster's feature level is too low for the command.
-    #[error(
-        "the cluster's feature level is too low for this request: a member has not started yet or runs an older release"
-    )]
-    MembersTooOld,
-    /// This member is stopping. The outcome is unknown.
-    #[error("server stopped")]
-    Stopped,
-    /// The proposal had no effect, and the caller no longer wants it retried.
-    #[error("superseded by another proposal")]
-    Superseded,
-}
-
-impl ProposeError {
-    /// Whether the cluster caused the error, rather than the command.
-    fn is_failure(&self) -> bool {
-        self.is_unknown() || *self == Self::Stopped
-    }
-
-    /// Whether the proposal may have taken effect, and a retry could find out.
-    pub fn is_unknown(&self) -> bool {
-        match self {
-            Self::Timeout | Self::TimeoutLeaderFailed | Self::TimeoutConnectionLost => true,
-            Self::Refused(_)
-            | Self::TooManyRequests
-            | Self::TooLarge
-            | Self::MembersTooOld
-            | Self::Stopped
-            | Self::Superseded => false,
-        }
-    }
-}
 
 /// Counts a proposal as failed if it is dropped before it settles, that is, if its caller gives up.
 struct FailureGuard(bool);

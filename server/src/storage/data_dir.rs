@@ -25,11 +25,11 @@ use baton_snapshot::{Restored, Safeguards};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::Disk;
 use super::etcd::{self, Fingerprint};
 use super::fjall_store::{FjallStore, StateError};
 use super::fs_util::{FileLock, ownership_hint, sync_dir, write_durably};
 use super::real_disk::RealDisk;
+use super::{Disk, Identity};
 
 /// Data directory format version that this release writes.
 const FORMAT: u32 = 1;
@@ -51,15 +51,6 @@ pub struct DataDir {
     /// Lock on the WAL directory, which can outlive the data directory if it is stored elsewhere.
     log_lock: Mutex<FileLock>,
     meta: Option<Meta>,
-}
-
-/// The member that owns a data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
-    /// Cluster ID.
-    pub cluster_id: u64,
-    /// Member ID.
-    pub member_id: u64,
 }
 
 /// How a member came into being.

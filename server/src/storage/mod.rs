@@ -12,6 +12,7 @@ pub mod etcd;
 mod fjall_store;
 pub mod flusher;
 mod fs_util;
+mod identity;
 mod inspect;
 mod mem_store;
 mod meta;
@@ -26,9 +27,10 @@ pub mod wal;
 
 use std::io;
 
-pub use data_dir::{DataDir, DataDirError, Identity, Origin, open_state, read_identity};
+pub use data_dir::{DataDir, DataDirError, Origin, open_state, read_identity};
 pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
+pub use identity::Identity;
 pub use inspect::inspect;
 pub use mem_store::MemStore;
 pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, read_position};
