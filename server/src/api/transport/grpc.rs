@@ -29,7 +29,7 @@ const UNIMPLEMENTED: &str = "12";
 /// Dispatches a call to its service.
 ///
 /// Not an `async fn`: that would keep its arguments in memory for the whole call.
-pub(super) fn answer<B>(
+pub(super) fn respond<B>(
     routes: &AuthInterceptor,
     calls: &Calls,
     slow_call: Option<Duration>,
@@ -53,18 +53,18 @@ where
             received: call.as_ref().map(Call::received),
         })
     });
-    let answered = match is_urgent {
+    let response = match is_urgent {
         true => Either::Left(routes.dispatch(route, request)),
         false => Either::Right(core_thread::pausable(routes.dispatch(route, request))),
     };
-    let answered = match timeout {
-        None => Either::Left(answered),
-        Some(timeout) => Either::Right(tokio::time::timeout(timeout, answered).map(|answered| {
+    let response = match timeout {
+        None => Either::Left(response),
+        Some(timeout) => Either::Right(tokio::time::timeout(timeout, response).map(|response| {
             let too_late = || Status::deadline_exceeded("context deadline exceeded").into_http();
-            answered.unwrap_or_else(|_| Ok(too_late()))
+            response.unwrap_or_else(|_| Ok(too_late()))
         })),
     };
-    answered.map(move |Ok(response)| {
+    response.map(move |Ok(response)| {
         let (mut head, body) = response.into_parts();
         if let Some(unknown) = unknown
             && header(&head.headers, STATUS) == Some(UNIMPLEMENTED)
@@ -397,7 +397,7 @@ mod tests {
             let mut trailers = HeaderMap::new();
             trailers.insert(STATUS, http::HeaderValue::from_static("0"));
             let frames = [
-                Frame::data(Bytes::from_static(b"answer")),
+                Frame::data(Bytes::from_static(b"response")),
                 Frame::trailers(trailers),
             ];
             tonic::body::Body::new(StreamBody::new(

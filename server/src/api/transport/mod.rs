@@ -370,16 +370,16 @@ where
         }
         let ack_timeout = ack_timeout.clone();
         let call = slot.begin_call();
-        let answer = match slot.is_monitoring_only() && !is_for_monitoring(&request) {
+        let response = match slot.is_monitoring_only() && !is_for_monitoring(&request) {
             true => Either::Left(ready(refuse(&request))),
-            false => Either::Right(answer(protocols, &handlers, route, request)),
+            false => Either::Right(respond(protocols, &handlers, route, request)),
         };
-        Either::Right(answer.map(move |mut answer| {
-            let reservation = answer.extensions_mut().remove::<Reservation>();
-            if let Some(max) = answer.extensions().get::<AckTimeout>() {
+        Either::Right(response.map(move |mut response| {
+            let reservation = response.extensions_mut().remove::<Reservation>();
+            if let Some(max) = response.extensions().get::<AckTimeout>() {
                 ack_timeout.limit(*max);
             }
-            Ok(answer.map(|content: Content| Body {
+            Ok(response.map(|content: Content| Body {
                 content: content.within(reservation),
                 _call: call,
             }))
@@ -424,7 +424,7 @@ fn refuse(request: &Request<Incoming>) -> Response<Content> {
 }
 
 /// Passes a request to its handler. Only a gRPC call has a `route`.
-fn answer(
+fn respond(
     protocols: Protocols,
     handlers: &Handlers,
     route: Option<Route>,
@@ -442,18 +442,18 @@ fn answer(
             slow_call,
             ..
         } = handlers;
-        let answer = grpc::answer(routes, calls, *slow_call, route, request);
-        return Either::Left(answer.map(|answer| answer.map(Content::Grpc)));
+        let response = grpc::respond(routes, calls, *slow_call, route, request);
+        return Either::Left(response.map(|response| response.map(Content::Grpc)));
     }
-    let answer = match paths {
+    let response = match paths {
         Some(paths) => (handlers.http)(paths, request.map(RequestBody::from)),
         None => {
-            let mut answer = Response::new(UnsyncBoxBody::default());
-            *answer.status_mut() = http::StatusCode::NOT_FOUND;
-            ready(answer).boxed()
+            let mut response = Response::new(UnsyncBoxBody::default());
+            *response.status_mut() = http::StatusCode::NOT_FOUND;
+            ready(response).boxed()
         }
     };
-    Either::Right(answer.map(|answer| answer.map(Content::Http)))
+    Either::Right(response.map(|response| response.map(Content::Http)))
 }
 
 /// Handles a gRPC call that bypasses the listeners: one from an in-memory connection or from within this process.
@@ -467,7 +467,7 @@ where
     B: hyper::body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
 {
     let route = routes.route(request.uri().path());
-    grpc::answer(&routes, calls, slow_call, route, request).await
+    grpc::respond(&routes, calls, slow_call, route, request).await
 }
 
 fn is_grpc(request: &Request<Incoming>) -> bool {
