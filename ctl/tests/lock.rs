@@ -661,7 +661,7 @@ async fn a_waiter_behind_a_nested_lock_does_not_suggest_deleting_it() {
 async fn an_election_observer_reports_a_foreign_key() {
     let server = Server::start().await;
     server.ctl("put name/state data").await;
-    let mut watching = Background::start(&server.address, &["elect", "--listen", "name"]);
+    let watching = Background::start(&server.address, &["elect", "--listen", "name"]);
     watching
         .wait_for_stderr("key \"name/state\" blocks the wait queue")
         .await;

@@ -4,11 +4,11 @@ use std::ops::Deref;
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Client, Get, Txn};
-use baton_recipes_core::wait_queue::lock;
-use baton_recipes_core::wait_queue::txn;
+use baton_recipes_core::wait_queue::{keys, lock, txn};
 use bytes::Bytes;
 
 use crate::hold::{Hold, Kind, nesting};
+use crate::labels::is_denied;
 use crate::response::revision;
 use crate::{Acquire, Error, Grant, LockStatus, LossReason, Name, Session, SessionId, Token};
 
@@ -271,12 +271,20 @@ impl LockInfo {
             name: name.as_str().to_owned(),
             token: expect.get(),
         };
-        let mut read = Get::prefix(name.prefix())
-            .max_create_revision(expect.revision())
-            .keys_only();
-        read.request.min_create_revision = expect.revision();
+        let with_token = |prefix: Get| {
+            let mut read = prefix.max_create_revision(expect.revision()).keys_only();
+            read.request.min_create_revision = expect.revision();
+            client.get(read)
+        };
         // A writer may also have a standby reader key.
-        let found = client.get(read).await?.kvs;
+        let mut found = with_token(Get::prefix(name.prefix())).await?.kvs;
+        if found.is_empty() {
+            let candidates = keys::prefix(&keys::candidates(name.as_str()));
+            found = match with_token(Get::prefix(candidates)).await {
+                Err(error) if is_denied(&error) => Vec::new(),
+                candidates => candidates?.kvs,
+            };
+        }
         if found.is_empty() {
             return Err(missing());
         }

@@ -129,8 +129,7 @@ This command also works against etcd and Baton 0.1.0.")]
         after_help = "\
 With --token, the holder or waiter is removed immediately. The holder's batonctl kills its command
 as soon as it notices, but the next holder may already be running by then. Only fenced writes are
-safe during that overlap. A waiting candidate with a priority is not in the lock's queue: to remove
-it, revoke its session with `batonctl lease revoke`.
+safe during that overlap.
 
 With --ask, the holder keeps the lock and receives your request. `batonctl lock --yield` responds by
 stopping its command and releasing the lock. Without --yield, batonctl prints the request to

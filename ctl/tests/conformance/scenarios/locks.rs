@@ -264,6 +264,15 @@ scenarios! {
         t.until_keys("baton.recipes/candidates/*/", 0).await;
     }
 
+    async fn a_forced_release_removes_a_candidate_with_a_priority(t: Test) {
+        let _leader = t.acquire(Leadership("a", None)).await;
+        let candidate = t.enqueue(Leadership("b", Some(0))).await;
+        let key = Get::prefix(t.named("baton.recipes/candidates/*/").name);
+        let token = t.store.get(key).await.unwrap().kvs[0].create_revision;
+        t.call(ForceRelease(token)).await;
+        assert_eq!(candidate.error().await, Error::Removed);
+    }
+
     async fn a_revoked_candidate_with_a_priority_fails_at_once(t: Test) {
         revoke_waiter(&t, Leadership("a", None), Leadership("c", Some(0))).await;
     }

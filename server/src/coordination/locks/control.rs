@@ -24,7 +24,7 @@ const REQUEST_BATCH_MAX: usize = 100;
 const OWN_KEYS_MAX: i64 = 1000;
 
 impl Coordinator {
-    /// Deletes the holder or waiter with this fencing token, if there is one.
+    /// Deletes the holder, waiter or candidate with this fencing token, if there is one.
     pub(crate) async fn force_release(
         &self,
         caller: &Caller,
@@ -48,11 +48,15 @@ impl Coordinator {
             ..wait_queue::first_created(&directory)
         };
         core.read_barrier().await?;
-        let (range, _) = scan::range(core, caller, &own).await?;
-        if range.kvs.is_empty() {
+        let mut keys = scan::range(core, caller, &own).await?.0.kvs;
+        if keys.is_empty() && !is_semaphore {
+            keys = self.readable_candidates(caller, &name).await?;
+            keys.retain(|pair| pair.create_revision == fencing_token);
+        }
+        if keys.is_empty() {
             return Ok(pb::ReleaseResponse { released: false });
         }
-        let mut txn = force_release(&range.kvs, fencing_token);
+        let mut txn = force_release(&keys, fencing_token);
         if is_semaphore {
             txn.success
                 .push(delete(&semaphore::slots_key(&name, fencing_token)));

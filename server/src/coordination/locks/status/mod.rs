@@ -167,13 +167,16 @@ impl Coordinator {
         Ok(scan::range(self.core(), caller, &all).await?.0.kvs)
     }
 
-    /// Adds the candidates with a priority, if the caller may read them.
-    async fn add_candidates(&self, caller: &Caller, status: &mut Status) -> Result<(), RpcError> {
-        match self.read_candidates(caller, status.name()).await {
-            Err(RpcError::PermissionDenied) => {}
-            found => status.set_candidates(found?),
+    /// Like [`read_candidates`](Self::read_candidates), but returns none if the caller may not read them.
+    pub(super) async fn readable_candidates(
+        &self,
+        caller: &Caller,
+        election: &str,
+    ) -> Result<Vec<KeyValue>, RpcError> {
+        match self.read_candidates(caller, election).await {
+            Err(RpcError::PermissionDenied) => Ok(Vec::new()),
+            found => found,
         }
-        Ok(())
     }
 
     /// Returns a lower bound on how long an entry of `status` has held or waited.
@@ -195,7 +198,7 @@ impl Coordinator {
         let is_election = matches!(of, QueueName::Election(_));
         let mut status = self.read_queue(caller, of).await?;
         if is_election {
-            self.add_candidates(caller, &mut status).await?;
+            status.set_candidates(self.readable_candidates(caller, status.name()).await?);
         }
         let mut response = pb::LineResponse {
             places: status.queue().map(place).collect(),

@@ -22,7 +22,7 @@ impl Coordinator {
         let (mut status, _) = self.read_front(caller, of, Some(SHOWN_MAX)).await?;
         // The name of a lock may also be that of an election.
         if status.limit().is_none() {
-            self.add_candidates(caller, &mut status).await?;
+            status.set_candidates(self.readable_candidates(caller, status.name()).await?);
         }
         let shown = status.entries().take(SHOWN_MAX.into());
         let places = shown.map(|entry| pb::Place {
