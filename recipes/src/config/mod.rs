@@ -210,8 +210,7 @@ impl<T> Config<T> {
     /// Cancel safe.
     pub async fn changed(&mut self) -> Arc<T> {
         let seen = self.seen;
-        let changed = self.state.wait_for(|state| state.generation != seen).await;
-        if let Ok(state) = changed {
+        if let Ok(state) = self.state.wait_for(|state| state.generation != seen).await {
             self.seen = state.generation;
             return state.value.clone();
         }
