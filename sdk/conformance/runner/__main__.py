@@ -118,7 +118,8 @@ def main() -> int:
     else:
         shutil.rmtree(directory)
     print(f"{suite.passed} passed, {len(suite.failures)} failed")
-    return 0 if suite.passed == len(cases) * len(plan.languages) else 1
+    expected = sum(case.scenario not in language.lacks for case in cases for language in plan.languages)
+    return 0 if suite.passed == expected else 1
 
 
 if __name__ == "__main__":
