@@ -9,6 +9,9 @@ import java.util.Optional;
  *
  * <p>A hold belongs to the thread that acquired it, unless it is {@link #detached}. A wait that can never end, such as
  * one for a lock that the thread already holds, throws {@link DeadlockException}.
+ *
+ * <p>A hold depends on the holds that its thread already has, and on the thread's job or shard. Once one of them is
+ * lost, so is the nested hold, and further acquisitions throw {@link LostException} until the lost hold is closed.
  */
 public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     final Context context;
@@ -122,7 +125,7 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
             try {
                 return work.call(hold);
             } catch (InterruptedException e) {
-                if (hold.knownLoss() != null) {
+                if (hold.loss() != null) {
                     throw hold.knownLoss().about(hold);
                 }
                 throw e;

@@ -1,13 +1,7 @@
 package baton;
 
-import java.util.ArrayList;
-import java.util.List;
-
 /** One request for a hold, across the retries and sessions that it takes. */
 final class Acquisition {
-    /** Each thread's holds, outermost first. Released holds are removed by the thread's next acquisition. */
-    private static final ThreadLocal<List<Hold>> ENCLOSING = ThreadLocal.withInitial(ArrayList::new);
-
     private final Context context;
     private final Json request;
     private final boolean nested;
@@ -26,16 +20,34 @@ final class Acquisition {
     }
 
     Hold run() throws InterruptedException {
-        while (true) {
-            Hold hold = new Hold(context, context.session(callDeadline), request);
-            if (attempt(hold)) {
-                if (nested) {
-                    ENCLOSING.get().add(hold);
+        try {
+            while (true) {
+                checkAllowed();
+                Hold hold = new Hold(context, context.session(callDeadline), request, null);
+                if (attempt(hold)) {
+                    return hold;
+                } else if (Clock.until(callDeadline) <= 0) {
+                    checkAllowed();
+                    throw context.transport.unavailable("");
                 }
-                return hold;
-            } else if (Clock.until(callDeadline) <= 0) {
-                throw context.transport.unavailable("");
             }
+        } catch (InterruptedException e) {
+            // If the loss of an enclosing callback's hold is the cause, the interrupt remains for that callback.
+            Thread.currentThread().interrupt();
+            checkEnclosing();
+            Thread.interrupted();
+            throw e;
+        }
+    }
+
+    private void checkAllowed() {
+        checkEnclosing();
+        context.shutdown.admit();
+    }
+
+    private void checkEnclosing() {
+        if (nested) {
+            Scope.checkCurrent(context);
         }
     }
 
@@ -51,12 +63,24 @@ final class Acquisition {
         Call call = null;
         boolean handedOver = false;
         try {
+            context.shutdown.addWaiter(hold);
+            if (nested) {
+                hold.nest();
+                // The session may be newer than that of an enclosing hold.
+                checkEnclosing();
+            }
             call = new Call("/v1/session/acquire", body.with("id", id), callDeadline);
             hold.merge(session.runInterruptibly(call), false);
             // Having reached the cluster, the wait outlasts an outage.
             callDeadline = Math.max(callDeadline, deadline);
             if (!hold.awaitGrant(deadline)) {
                 throw new BusyException(hold + (noWait ? " is busy" : " is still busy after the timeout"));
+            }
+            context.shutdown.removeWaiter(hold);
+            if (hold.knownLoss() == Shutdown.CLOSING) {
+                throw new ClosedException("the client is closed");
+            } else if (nested) {
+                hold.own();
             }
             hold.check();
             handedOver = true;
@@ -74,6 +98,7 @@ final class Acquisition {
             throw e;
         } finally {
             if (!handedOver) {
+                context.shutdown.removeWaiter(hold);
                 hold.release(Math.min(Transport.SHORT, context.settings.timeout));
             }
         }
@@ -83,19 +108,20 @@ final class Acquisition {
         if (!nested) {
             return 0;
         }
-        List<Hold> enclosing = ENCLOSING.get();
-        enclosing.removeIf(Hold::hasEnded);
-        long innermost = 0;
-        for (Hold hold : enclosing) {
-            if (hold.session != session) {
-                continue;
-            }
-            innermost = hold.id();
-            // A release out of order breaks the chain of parents, and would hide this deadlock from the server.
-            if (hold.excludes(request)) {
-                break;
+        long parent = 0;
+        for (Scope scope : Scope.current(context)) {
+            // The server knows a shard's ownership under no hold ID.
+            if (scope.grant instanceof Hold hold
+                    && hold.session == session
+                    && hold.shard == null
+                    && hold.isOwn()
+                    && !hold.hasEnded()) {
+                // A release out of order breaks the chain of parents, and would hide this deadlock from the server.
+                if (parent == 0 || hold.excludes(request)) {
+                    parent = hold.id();
+                }
             }
         }
-        return innermost;
+        return parent;
     }
 }

@@ -13,17 +13,20 @@ public final class Candidate implements AutoCloseable {
 
     Candidate(Acquirable candidacy, Acquirable.Action<Exception> lead) {
         task = new Task(candidacy.context, "candidate");
-        task.start(() -> campaign(candidacy, lead), new Context.Stoppable(this::stop, task::join));
+        task.start(() -> campaign(candidacy, lead), new Shutdown.Loop(this::stop, 0));
     }
 
     private void campaign(Acquirable candidacy, Acquirable.Action<Exception> lead) throws Exception {
         while (!task.isStopping()) {
+            task.enter();
             try {
                 term = candidacy.acquire();
             } catch (InterruptedException e) {
                 continue;
             } catch (BatonException e) {
-                if (e.isPermanent() && !task.isStopping()) {
+                if (task.isLost() || task.isStopping()) {
+                    return;
+                } else if (e.isPermanent()) {
                     throw e;
                 }
                 Threads.LOG.log(Level.WARNING, "cannot campaign, retrying: " + e.getMessage());
@@ -44,7 +47,7 @@ public final class Candidate implements AutoCloseable {
             Acquirable.perform(leadership, Acquirable.withoutResult(lead));
             return leadership.knownLoss() != null;
         } catch (Exception e) {
-            if (task.isStopping()) {
+            if (task.isLost() || task.isStopping()) {
                 return true;
             } else if (leadership.knownLoss() == null) {
                 throw e;
@@ -63,7 +66,8 @@ public final class Candidate implements AutoCloseable {
     /**
      * Waits until the candidate has stopped.
      *
-     * @throws ExecutionException if the work threw an exception without a loss, or the cluster refused the campaign
+     * @throws ExecutionException if the work threw an exception without a loss, the cluster refused the campaign, or
+     *     an enclosing hold was lost
      */
     public void await() throws InterruptedException, ExecutionException {
         task.await();
@@ -75,7 +79,7 @@ public final class Candidate implements AutoCloseable {
         }
         Hold current = term;
         if (current != null && current.isHeld()) {
-            current.lose(STOPPING);
+            current.dismiss(STOPPING);
         } else {
             task.interrupt();
         }

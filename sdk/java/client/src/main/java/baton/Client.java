@@ -134,14 +134,29 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Closes the workers, candidates and watches, and waits for their work. Then signals the loss of the remaining
-     * holds, releases them, and ends all threads and connections. Further calls only wait for the first.
+     * Makes {@link #close} wait for work that has no hold but needs the client, such as a task that must delete an
+     * {@link ExpiringKey}. The name appears in the warning if the wait times out.
      *
-     * <p>Called from a handler, a candidate's work or a listener, it returns at once and finishes in the background.
+     * @throws ClosedException if the client is closing, unless the calling thread already has running work
+     */
+    public RunningWork beginWork(String name) {
+        context.shutdown.admit();
+        return context.shutdown.begin(Objects.requireNonNull(name, "name"), null, false);
+    }
+
+    /**
+     * Stops the workers and candidates, fails the waiters, and waits for running work: callbacks, handlers, and the
+     * holds of other live threads that are not detached. That work can still use the client. Then signals the loss of
+     * the remaining holds, releases them, and ends all threads and connections. Further calls only wait for the first.
+     *
+     * <p>Work that outlasts the {@linkplain Builder#closeTimeout close timeout} gets the loss signal, and its holds
+     * expire with the session.
+     *
+     * <p>Called from a callback, a handler or a listener, it returns at once and finishes in the background.
      */
     @Override
     public void close() {
-        context.close();
+        context.shutdown.close();
     }
 
     private static Json named(String field, String name) {
@@ -178,6 +193,15 @@ public final class Client implements AutoCloseable {
         /** Sets how long a call is retried. X is COMMAND_TIMEOUT, and the default is 10 s. */
         public Builder timeout(Duration timeout) {
             given.timeout = timeout;
+            return this;
+        }
+
+        /**
+         * Sets how long {@link Client#close} waits for running work, which may be 0. A worker's longer grace period
+         * extends the wait. The variable is BATON_CLOSE_TIMEOUT, and the default is 30 s.
+         */
+        public Builder closeTimeout(Duration timeout) {
+            given.closeTimeout = timeout;
             return this;
         }
 

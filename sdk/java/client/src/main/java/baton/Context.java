@@ -1,7 +1,5 @@
 package baton;
 
-import java.util.HashSet;
-import java.util.List;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
@@ -11,14 +9,13 @@ final class Context {
     final Settings settings;
     final Threads threads = new Threads();
     final Transport transport;
+    final Shutdown shutdown = new Shutdown(this);
 
     private final ReentrantLock opening = new ReentrantLock();
-    private final Set<Stoppable> tasks = new HashSet<>();
     private volatile Session session;
-    private Thread closer;
     private boolean sessionsClosed;
 
-    /** The two steps that end a task. They are separate so that the grace periods of all workers overlap. */
+    /** The two steps that end a watch. */
     record Stoppable(Runnable stop, Runnable join) {}
 
     Context(Settings settings) {
@@ -48,7 +45,7 @@ final class Context {
 
     private synchronized void adopt(Session opened) {
         if (sessionsClosed) {
-            opened.close();
+            opened.close(Set.of());
         }
         checkSessionsOpen();
         session = opened;
@@ -60,47 +57,13 @@ final class Context {
         }
     }
 
-    /** Starts the thread of a task that {@link #close} ends while the session is still alive. */
-    synchronized void start(Stoppable task, Thread thread) {
-        if (closer != null) {
-            throw new ClosedException("the client is closed");
-        }
-        tasks.add(task);
-        thread.start();
-    }
-
-    synchronized void forget(Stoppable task) {
-        tasks.remove(task);
-    }
-
-    void close() {
-        Thread closing = beginClosing();
-        // The closer waits for the client's threads, so they must not wait for the closer.
-        if (!threads.includesCurrent()) {
-            threads.joinUnlessExiting(closing);
-        }
-    }
-
-    private synchronized Thread beginClosing() {
-        if (closer == null) {
-            List<Stoppable> running = List.copyOf(tasks);
-            running.forEach(task -> task.stop().run());
-            closer = new Thread(() -> finishClosing(running), "baton-close");
-            closer.setDaemon(false);
-            closer.start();
-        }
-        return closer;
-    }
-
-    private void finishClosing(List<Stoppable> running) {
-        running.forEach(task -> task.join().run());
+    /** Ends the session for good, as {@link Session#close} does. */
+    void closeSession(Set<Grant> inUse) {
         synchronized (this) {
             sessionsClosed = true;
         }
         if (session != null) {
-            session.close();
+            session.close(inUse);
         }
-        transport.close();
-        threads.close();
     }
 }

@@ -42,8 +42,11 @@ final class Environment {
     }
 
     /** Parses a duration in Go's syntax. */
-    Optional<Duration> duration(String name) {
+    Optional<Duration> duration(String name, boolean allowZero) {
         return text(name).map(value -> {
+            if (allowZero && value.equals("0")) {
+                return Duration.ZERO;
+            }
             Matcher part = DURATION_PART.matcher(value);
             double nanos = 0;
             int end = 0;
@@ -51,8 +54,9 @@ final class Environment {
                 nanos += Double.parseDouble(part.group(1)) * NANOS.get(part.group(2));
                 end = part.end();
             }
-            if (end < value.length() || nanos < 1) {
-                throw invalid(name, value, "expected a positive duration with a unit, such as 2s or 1m30s");
+            if (end < value.length() || nanos < 1 && !allowZero) {
+                String kind = allowZero ? "non-negative" : "positive";
+                throw invalid(name, value, "expected a " + kind + " duration with a unit, such as 2s or 1m30s");
             }
             return Duration.ofNanos(Math.round(nanos));
         });

@@ -6,13 +6,16 @@ import java.util.concurrent.CompletableFuture;
 public abstract sealed class Grant permits Hold, Job {
     final Context context;
     final Session session;
+    final Scope scope;
     /** Guards the state of this class and its subclasses. */
     final Object monitor = new Object();
 
     private final String description;
     private LostException loss;
     private CompletableFuture<LostException> whenLost;
+    private boolean whenLostQueued;
     private boolean ended;
+    private volatile RunningWork work;
     private Thread working;
     private boolean interruptSent;
 
@@ -20,6 +23,7 @@ public abstract sealed class Grant permits Hold, Job {
         this.context = context;
         this.session = session;
         this.description = description;
+        scope = new Scope(context, description, this, this::dismiss);
     }
 
     /** Returns the fencing token, which is greater than that of every earlier exclusive holder. */
@@ -60,12 +64,18 @@ public abstract sealed class Grant permits Hold, Job {
     }
 
     /** Reads the clock, and returns the cause of the loss or null. */
-    LostException loss() {
+    final LostException loss() {
+        readClock();
+        scope.loss();
+        return knownLoss();
+    }
+
+    /** Signals the loss if a deadline of this grant has passed. */
+    void readClock() {
         LostException cause = session.loss();
         if (cause != null) {
             lose(cause);
         }
-        return knownLoss();
     }
 
     final LostException knownLoss() {
@@ -74,19 +84,29 @@ public abstract sealed class Grant permits Hold, Job {
         }
     }
 
+    /** Signals a loss to the work and to everything that is nested in it. */
     final void lose(LostException cause) {
+        if (!hasEnded()) {
+            scope.lose(cause);
+        }
+    }
+
+    /** Tells the work to stop, without affecting nested holds. If a call fails halfway, the next one completes it. */
+    final void dismiss(LostException cause) {
         CompletableFuture<LostException> signal;
         synchronized (monitor) {
-            if (loss != null || ended) {
-                return;
+            if (loss == null && !ended) {
+                loss = cause;
+                interruptWork();
+                monitor.notifyAll();
             }
-            loss = cause;
-            signal = whenLost;
-            interruptWork();
-            monitor.notifyAll();
+            signal = loss == null || ended || whenLostQueued ? null : whenLost;
         }
         if (signal != null) {
-            context.threads.complete(signal, cause.about(this));
+            context.threads.complete(signal, knownLoss().about(this));
+            synchronized (monitor) {
+                whenLostQueued = true;
+            }
         }
     }
 
@@ -97,6 +117,7 @@ public abstract sealed class Grant permits Hold, Job {
                 loss = cause;
             }
         }
+        scope.lose(cause);
     }
 
     final boolean hasEnded() {
@@ -115,8 +136,37 @@ public abstract sealed class Grant permits Hold, Job {
         }
     }
 
-    /** Makes a loss interrupt the calling thread, until {@link #endWork}. */
+    /** Makes this grant depend on the calling thread's scopes, and enclose what the thread acquires next. */
+    final void nest() {
+        scope.attach();
+        scope.enter();
+    }
+
+    /** Makes a shutdown wait for the calling thread, until {@link #finish}. */
+    final void own() {
+        work = context.shutdown.begin(description, this, true);
+    }
+
+    /** Returns whether the calling thread has acquired this grant. */
+    final boolean isOwn() {
+        return work != null && work.thread == Thread.currentThread();
+    }
+
+    /** Leaves the enclosing scopes and lets a shutdown proceed, once the server has been told. Idempotent. */
+    final void finish() {
+        scope.end();
+        if (work != null) {
+            work.close();
+        }
+    }
+
+    /** Begins a callback. A loss interrupts the calling thread until {@link #endWork}. */
     final void beginWork() {
+        if (work == null) {
+            own();
+        }
+        work.bare = false;
+        scope.markCallback();
         synchronized (monitor) {
             working = Thread.currentThread();
             if (loss != null) {
@@ -132,13 +182,24 @@ public abstract sealed class Grant permits Hold, Job {
         }
     }
 
-    /** Clears the interrupt of a loss, so that it does not affect the thread's later work. */
+    /** Clears the interrupt of a loss, but passes it on to an enclosing callback that is lost too. */
     final void endWork() {
+        boolean interrupted;
         synchronized (monitor) {
             working = null;
-            if (interruptSent) {
-                Thread.interrupted();
+            interrupted = interruptSent;
+        }
+        if (interrupted) {
+            Thread.interrupted();
+            if (Scope.current(context).stream().anyMatch(outer -> outer.grant != null && outer.grant.interrupts())) {
+                Thread.currentThread().interrupt();
             }
+        }
+    }
+
+    private boolean interrupts() {
+        synchronized (monitor) {
+            return interruptSent && working == Thread.currentThread();
         }
     }
 

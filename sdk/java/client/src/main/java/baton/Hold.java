@@ -8,6 +8,12 @@ import java.util.stream.Stream;
 
 /** An acquired lock, permit or leadership. Close it to release it; a loss alone releases nothing. */
 public final class Hold extends Grant implements AutoCloseable {
+    /** Keeps a fenced write within the server's limit on the comparisons of a transaction. */
+    private static final int MAX_ENCLOSING_FENCES = 63;
+
+    /** The shard whose ownership this hold stands for, or null. */
+    final Shard shard;
+
     private final Json request;
     private final CompletableFuture<String> releaseRequested = new CompletableFuture<>();
     private final Session.Member member = new Session.Member() {
@@ -31,9 +37,18 @@ public final class Hold extends Grant implements AutoCloseable {
     private volatile boolean draining;
     private volatile Runnable onDraining = () -> {};
 
-    Hold(Context context, Session session, Json request) {
+    Hold(Context context, Session session, Json request, Shard shard) {
         super(context, session, kindOf(request) + " \"" + request.text(kindOf(request)) + "\"");
         this.request = request;
+        this.shard = shard;
+    }
+
+    @Override
+    void readClock() {
+        super.readClock();
+        if (shard != null) {
+            shard.expire(Clock.now());
+        }
     }
 
     private static String kindOf(Json request) {
@@ -78,7 +93,8 @@ public final class Hold extends Grant implements AutoCloseable {
     }
 
     /**
-     * Applies writes in one transaction that succeeds only while this hold lasts, and returns its revision.
+     * Applies writes in one transaction that succeeds only while this hold and the client's enclosing holds last, and
+     * returns its revision.
      *
      * @throws LostException if the hold has ended, in which case nothing was written
      * @throws InvalidException for a put under the name of the held lock or election, such as {@code orders/42/status}
@@ -86,21 +102,45 @@ public final class Hold extends Grant implements AutoCloseable {
      */
     public long write(Writes writes) {
         writes.putKeys().forEach(this::checkOutsideWaitQueue);
-        check();
-        Json isHeld;
+        while (true) {
+            check();
+            List<Hold> enclosing = enclosingHolds();
+            List<Json> fences = Stream.concat(Stream.of(this), enclosing.stream())
+                    .map(Hold::fence)
+                    .toList();
+            Call call = context.transport
+                    .newCall("/v3/kv/txn", writes.onlyIf(fences))
+                    .write();
+            call.fencingToken = token();
+            Json response = context.transport.run(call);
+            if (response.flag("succeeded")) {
+                return response.object("header").number("revision");
+            } else if (enclosing.stream().noneMatch(Hold::hasEnded)) {
+                // Otherwise another thread has released an enclosing hold meanwhile, which is not a loss.
+                LostException refusal = new LostException(LostException.Code.RELEASED, "a fenced write was refused");
+                lose(refusal);
+                throw refusal.about(this);
+            }
+        }
+    }
+
+    private List<Hold> enclosingHolds() {
+        List<Hold> holds = new ArrayList<>();
+        for (Scope outer : scope.enclosing()) {
+            if (outer.grant instanceof Hold hold
+                    && hold.context == context
+                    && !hold.hasEnded()
+                    && holds.size() < MAX_ENCLOSING_FENCES) {
+                holds.add(hold);
+            }
+        }
+        return holds;
+    }
+
+    private Json fence() {
         synchronized (monitor) {
-            isHeld = Writes.createdAt(key, token);
+            return Writes.createdAt(key, token);
         }
-        Call call =
-                context.transport.newCall("/v3/kv/txn", writes.onlyIf(isHeld)).write();
-        call.fencingToken = token();
-        Json response = context.transport.run(call);
-        if (!response.flag("succeeded")) {
-            LostException refusal = new LostException(LostException.Code.RELEASED, "a fenced write was refused");
-            lose(refusal);
-            throw refusal.about(this);
-        }
-        return response.object("header").number("revision");
     }
 
     /** Rejects a key under the lock's name, which would count as a holder that never releases. */
@@ -153,6 +193,7 @@ public final class Hold extends Grant implements AutoCloseable {
         if (reported != null) {
             recordLateLoss(reported);
         }
+        finish();
         return knownLoss();
     }
 
@@ -160,6 +201,7 @@ public final class Hold extends Grant implements AutoCloseable {
     void discard() {
         end();
         session.removeHold(id());
+        finish();
     }
 
     /** Takes the session's next ID. This precedes the request, because the stream can be faster than the response. */

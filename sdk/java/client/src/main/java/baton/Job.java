@@ -86,6 +86,7 @@ public final class Job extends Grant {
     void detach() {
         session.claims.remove(token());
         session.remove(member);
+        finish();
     }
 
     List<Json> results() {
@@ -100,15 +101,14 @@ public final class Job extends Grant {
     /** Starts the time limit, and returns its timer. */
     Future<?> limitTo(long nanos) {
         timeLimit = Clock.after(nanos);
-        return context.threads.schedule(nanos, this::loss);
+        return context.threads.schedule(nanos, this::readClock);
     }
 
     @Override
-    LostException loss() {
-        super.loss();
+    void readClock() {
+        super.readClock();
         if (Clock.until(timeLimit) <= 0) {
             lose(new LostException(LostException.Code.TIME_LIMIT, "the job exceeded its time limit"));
         }
-        return knownLoss();
     }
 }

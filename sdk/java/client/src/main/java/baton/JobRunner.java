@@ -12,10 +12,12 @@ final class JobRunner {
 
     private static final int MAX_REASON_LENGTH = 1000;
 
+    private final Task task;
     private final Worker.Handler handler;
     private final Consumer<Throwable> onError;
 
-    JobRunner(Worker.Handler handler, Consumer<Throwable> onError) {
+    JobRunner(Task task, Worker.Handler handler, Consumer<Throwable> onError) {
+        this.task = task;
         this.handler = handler;
         this.onError = onError;
     }
@@ -25,7 +27,7 @@ final class JobRunner {
         Throwable failure = handle(job, timeLimit);
         job.end();
         LostException loss = job.knownLoss();
-        if (loss == STOPPING && failure != null) {
+        if (loss == STOPPING && failure != null || task.isLost() && job.session.loss() == null) {
             giveBack(job);
         } else if (loss != null && loss != STOPPING) {
             if (loss.code() == LostException.Code.TIME_LIMIT) {
@@ -48,8 +50,10 @@ final class JobRunner {
 
     private Throwable handle(Job job, long timeLimit) {
         Future<?> timer = timeLimit == 0 ? null : job.limitTo(timeLimit);
-        job.beginWork();
         try {
+            task.enter();
+            job.nest();
+            job.beginWork();
             job.check();
             handler.handle(job);
             return null;

@@ -82,6 +82,7 @@ final class ReentrantView implements Lock {
         Entry entry = owned.get().get(identity);
         if (entry != null) {
             entry.hold().check();
+            Scope.checkCurrent(lock.context);
             owned.get().put(identity, new Entry(entry.hold(), entry.count() + 1));
         }
         return entry != null;

@@ -284,10 +284,27 @@ final class Session {
         }
     }
 
-    /** Ends the session and releases all of its holds, even those that are still in use. */
-    void close() {
+    /** Ends the session and releases its holds. If some are still in use, it leaves those to expire with the lease. */
+    void close(Set<Grant> inUse) {
+        Set<Long> unused = new HashSet<>(holds.keySet());
+        boolean needed = false;
+        for (Grant grant : inUse) {
+            needed |= grant.session == this;
+            if (grant.session == this && grant instanceof Hold hold) {
+                unused.remove(hold.id());
+            }
+        }
         stop(new LostException(LostException.Code.SESSION_EXPIRED, "the client was closed"));
-        revoke(transport, id);
+        if (!needed) {
+            revoke(transport, id);
+            return;
+        }
+        long until = Clock.after(Transport.SHORT);
+        try {
+            unused.forEach(holdId -> transport.run(releaseCall(holdId, until)));
+        } catch (BatonException e) {
+            Threads.LOG.log(Level.DEBUG, "cannot release the unused holds, so they will expire: " + e.getMessage());
+        }
     }
 
     /** Makes a bounded attempt to close a session, which otherwise expires. */

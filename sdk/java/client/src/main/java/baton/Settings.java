@@ -26,6 +26,7 @@ final class Settings {
     final long dialTimeout;
     final long timeout;
     final long ttl;
+    final long closeTimeout;
 
     private String label;
 
@@ -44,6 +45,7 @@ final class Settings {
         Duration dialTimeout;
         Duration timeout;
         Duration ttl;
+        Duration closeTimeout;
         String label;
     }
 
@@ -89,6 +91,9 @@ final class Settings {
         dialTimeout = nanos("dialTimeout", given.dialTimeout, env, env.find("DIAL_TIMEOUT"), 1500);
         timeout = nanos("timeout", given.timeout, env, env.find("COMMAND_TIMEOUT"), 10_000);
         ttl = nanos("ttl", given.ttl, env, "BATON_TTL", 10_000);
+        Duration closing =
+                or(given.closeTimeout, () -> env.duration("BATON_CLOSE_TIMEOUT", true), Duration.ofSeconds(30));
+        closeTimeout = Clock.millis(Arguments.millis("closeTimeout", closing));
         label = or(given.label, () -> env.text("BATON_LABEL"), null);
     }
 
@@ -116,7 +121,7 @@ final class Settings {
     }
 
     private static long nanos(String name, Duration given, Environment env, String variable, long defaultMillis) {
-        Duration value = or(given, () -> env.duration(variable), Duration.ofMillis(defaultMillis));
+        Duration value = or(given, () -> env.duration(variable, false), Duration.ofMillis(defaultMillis));
         return Clock.millis(Arguments.positiveMillis(given == null ? variable : name, value));
     }
 

@@ -23,7 +23,7 @@ public final class Shard {
     Shard(Context context, Session session, String group, Json listed, long deadline) {
         id = listed.text("shard");
         this.deadline = deadline;
-        hold = new Hold(context, session, Json.of("lock", "baton.recipes/shards/" + group + "/owners/" + id));
+        hold = new Hold(context, session, Json.of("lock", "baton.recipes/shards/" + group + "/owners/" + id), this);
         hold.register();
         hold.merge(
                 Json.of("state", "HELD")
@@ -49,7 +49,6 @@ public final class Shard {
      * @throws HandoffException if the shard must move
      */
     public void check() {
-        expire(Clock.nowWithSuspend());
         hold.check();
         if (isStopping()) {
             hold.check();
@@ -88,7 +87,6 @@ public final class Shard {
 
     /** Applies fenced writes like {@link Hold#write}, also during a handoff. */
     public long write(Writes writes) {
-        expire(Clock.nowWithSuspend());
         return hold.write(writes);
     }
 

@@ -82,7 +82,7 @@ public final class ShardWorker implements AutoCloseable {
             throw new ConflictException("the client already runs worker \"" + id + "\" in " + group);
         }
         try {
-            task.start(this::serve, new Context.Stoppable(this::stop, task::join));
+            task.start(this::serve, new Shutdown.Loop(this::stop, 0));
         } catch (ClosedException e) {
             RUNNING.remove(identity());
             throw e;
@@ -197,13 +197,15 @@ public final class ShardWorker implements AutoCloseable {
     /** Runs the handler, and returns until when to keep the shard unless it is asked for. */
     private long handle(Shard shard) {
         long began = Clock.nowWithSuspend();
-        shard.expire(began);
         if (!shard.hold.isHeld() || shard.isStopping() || task.isStopping()) {
             return Clock.NEVER;
         }
         Throwable thrown = null;
-        shard.hold.beginWork();
         try {
+            task.enter();
+            shard.hold.nest();
+            shard.hold.beginWork();
+            shard.hold.check();
             handler.handle(shard);
         } catch (Exception | Error e) {
             thrown = e;
@@ -254,7 +256,8 @@ public final class ShardWorker implements AutoCloseable {
     /**
      * Waits until the worker has stopped.
      *
-     * @throws ExecutionException if the cluster refused the worker, or another one with the same ID has replaced it
+     * @throws ExecutionException if the cluster refused the worker, another one with the same ID has replaced it, or an
+     *     enclosing hold was lost
      */
     public void await() throws InterruptedException, ExecutionException {
         task.await();

@@ -13,6 +13,7 @@ final class Task {
     private final Context context;
     private final String name;
     private final CountDownLatch stopping = new CountDownLatch(1);
+    private volatile Scope scope;
     private volatile Thread thread;
     private volatile Throwable failure;
     private Call call;
@@ -26,7 +27,36 @@ final class Task {
         this.name = name;
     }
 
+    /** Starts a watch. */
     void start(Body body, Context.Stoppable owner) {
+        create(body, () -> context.shutdown.forget(owner));
+        context.shutdown.start(owner, thread);
+    }
+
+    /** Starts a worker or candidate. If a hold that encloses the caller is lost, the task stops with that loss. */
+    void start(Body body, Shutdown.Loop owner) {
+        scope = new Scope(context, "the " + name, null, cause -> {
+            if (failure == null) {
+                failure = cause;
+                Threads.LOG.log(Level.WARNING, "the " + name + " is stopping: " + cause.getMessage());
+            }
+            owner.stop().run();
+        });
+        create(body, () -> {
+            scope.end();
+            context.shutdown.forget(owner);
+        });
+        scope.attach();
+        try {
+            scope.loss();
+            context.shutdown.start(owner, thread);
+        } catch (ClosedException e) {
+            scope.end();
+            throw e;
+        }
+    }
+
+    private void create(Body body, Runnable atEnd) {
         thread = context.threads.create(name, () -> {
             try {
                 body.run();
@@ -34,10 +64,19 @@ final class Task {
                 failure = e;
                 Threads.LOG.log(Level.ERROR, "the " + name + " has stopped", e);
             } finally {
-                context.forget(owner);
+                atEnd.run();
             }
         });
-        context.start(owner, thread);
+    }
+
+    /** Nests the calling thread's next term, job or shard in this task, and not in a hold that the last one left. */
+    void enter() {
+        scope.enter();
+    }
+
+    /** Returns whether a hold that encloses this task is lost. */
+    boolean isLost() {
+        return scope.loss() != null;
     }
 
     /** Makes {@link #stop} cancel {@code current}. */
@@ -83,7 +122,16 @@ final class Task {
 
     /** Waits for the thread, and throws what ended it, if anything. */
     void await() throws InterruptedException, ExecutionException {
-        thread.join();
+        try {
+            thread.join();
+        } catch (InterruptedException e) {
+            if (!isLost()) {
+                throw e;
+            }
+            // The loss has interrupted an enclosing callback, which must not end before the work that is nested in it.
+            joinUnlessExiting();
+            Thread.currentThread().interrupt();
+        }
         if (failure != null) {
             throw new ExecutionException(failure);
         }

@@ -66,11 +66,11 @@ final class Threads {
         callbacks.execute(() -> future.complete(value));
     }
 
-    void close() {
+    void close(boolean join) {
         timer.shutdownNow();
         background.shutdown();
         callbacks.shutdown();
-        long deadline = Clock.after(JOIN_TIMEOUT);
+        long deadline = Clock.after(join ? JOIN_TIMEOUT : 0);
         threads.forEach(thread -> join(thread, deadline));
     }
 
@@ -90,7 +90,7 @@ final class Threads {
                 && threads.stream().noneMatch(Threads::isExiting));
     }
 
-    private static boolean isExiting(Thread thread) {
+    static boolean isExiting(Thread thread) {
         return Stream.of(thread.getStackTrace())
                 .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime")
                         && frame.getMethodName().equals("exit"));

@@ -14,12 +14,15 @@ import java.util.function.Consumer;
 
 /**
  * Claims and runs the jobs of a queue. It survives outages and lost sessions, and stops by itself only if the cluster
- * refuses its requests. Its threads are daemons, so a program that does nothing else calls {@link #await}.
+ * refuses its requests or an enclosing hold is lost. Its threads are daemons, so a program that does nothing else calls
+ * {@link #await}.
  */
 public final class Worker implements AutoCloseable {
     private static final int DEFAULT_ATTEMPTS = 25;
     private static final int MAX_BATCH = 60;
     private static final long POLL_MILLIS = 20_000;
+    /** Time after the grace period for a handler to give up and for its job to be returned. */
+    private static final Duration GIVE_UP_TIMEOUT = Duration.ofSeconds(1);
 
     private final Context context;
     private final String queue;
@@ -107,10 +110,11 @@ public final class Worker implements AutoCloseable {
         attempts = options.attempts;
         timeLimit = options.timeLimit;
         grace = options.grace;
-        runner = new JobRunner(handler, options.onError);
         pool = context.threads.pool("job", concurrency);
         task = new Task(context, "worker");
-        task.start(this::work, new Context.Stoppable(this::stop, task::join));
+        runner = new JobRunner(task, handler, options.onError);
+        task.start(
+                this::work, new Shutdown.Loop(this::stop, TimeUnit.NANOSECONDS.convert(grace.plus(GIVE_UP_TIMEOUT))));
     }
 
     private void work() {
@@ -247,14 +251,14 @@ public final class Worker implements AutoCloseable {
 
     private void interruptHandlers() {
         synchronized (running) {
-            running.forEach(job -> job.lose(JobRunner.STOPPING));
+            running.forEach(job -> job.dismiss(JobRunner.STOPPING));
         }
     }
 
     /**
      * Waits until the worker has stopped.
      *
-     * @throws ExecutionException if it stopped because the cluster refused its requests
+     * @throws ExecutionException if it stopped because the cluster refused its requests, or an enclosing hold was lost
      */
     public void await() throws InterruptedException, ExecutionException {
         task.await();

@@ -48,6 +48,10 @@ public final class Writes {
     }
 
     Json onlyIf(Json condition) {
-        return Json.of("compare", List.of(condition)).with("success", operations);
+        return onlyIf(List.of(condition));
+    }
+
+    Json onlyIf(List<Json> conditions) {
+        return Json.of("compare", conditions).with("success", operations);
     }
 }

@@ -105,6 +105,25 @@ class SessionTest {
     }
 
     @Test
+    void aFencedWriteAlsoComparesTheEnclosingHoldsThatAreNotReleased() throws Exception {
+        try (MockServer server = server(60_000, "acquire", () -> HELD);
+                Client client = clientOf(server).build()) {
+            client.lock("outer").acquire();
+            Hold middle = client.lock("middle").acquire();
+            Hold inner = client.lock("inner").acquire();
+            middle.close();
+            assertThrows(LostException.class, () -> inner.put("k", "v"));
+            assertEquals(
+                    2,
+                    server.requestsTo("/v3/kv/txn")
+                            .get(0)
+                            .body()
+                            .list("compare", Json.class)
+                            .size());
+        }
+    }
+
+    @Test
     void anExpiringKeyWhoseCreationIsInDoubtIsRevoked() throws Exception {
         String opened = response(200, "{'session':'1'}");
         try (MockServer server = new MockServer(request -> request.path().endsWith("txn") ? null : opened);

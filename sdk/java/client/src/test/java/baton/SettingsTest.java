@@ -56,6 +56,12 @@ class SettingsTest {
     }
 
     @Test
+    void theCloseTimeoutMayBeZero() {
+        assertEquals(0, from("BATON_CLOSE_TIMEOUT", "0").closeTimeout);
+        assertEquals(0, from("BATON_CLOSE_TIMEOUT", "0s").closeTimeout);
+    }
+
+    @Test
     void aSeparatePasswordMakesTheWholeUserVariableTheName() {
         assertEquals("b:c", from("BATON_USER", "a:b:c").password);
         assertEquals("a:b", from("BATON_USER", "a:b", "BATON_PASSWORD", "c").user);

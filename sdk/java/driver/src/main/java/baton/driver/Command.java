@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 
 /** One line of the runner's protocol, which is a JSON object without nesting, and the events that respond to it. */
 record Command(Map<String, String> fields) {
@@ -54,7 +55,7 @@ record Command(Map<String, String> fields) {
         }
         for (int i = 0; i < pairs.length; i += 2) {
             line.append(",\"").append(pairs[i]).append("\":");
-            line.append(pairs[i + 1] instanceof String text ? quote(text) : pairs[i + 1]);
+            line.append(encode(pairs[i + 1]));
         }
         System.out.println(line.append('}'));
     }
@@ -64,6 +65,15 @@ record Command(Map<String, String> fields) {
                 ? "Cancelled"
                 : error.getClass().getSimpleName().replace("Exception", "");
         emit(event, "error", name, "message", String.valueOf(error.getMessage()));
+    }
+
+    private static String encode(Object value) {
+        if (value instanceof Map<?, ?> map) {
+            return map.entrySet().stream()
+                    .map(entry -> encode(entry.getKey()) + ":" + encode(entry.getValue()))
+                    .collect(Collectors.joining(",", "{", "}"));
+        }
+        return value instanceof String text ? quote(text) : String.valueOf(value);
     }
 
     private static String quote(String text) {

@@ -34,6 +34,7 @@ public final class Driver {
     private final CompletableFuture<Void> closed = new CompletableFuture<>();
     private final AtomicInteger lastWork = new AtomicInteger();
     private final Map<Integer, Work> works = new ConcurrentHashMap<>();
+    private final Map<Integer, BatonException> failedPuts = new ConcurrentHashMap<>();
     private final Map<Integer, CompletableFuture<Void>> cancellations = new ConcurrentHashMap<>();
 
     /** A hold, a job or a shard, and the commands that must run in its thread. */
@@ -83,7 +84,7 @@ public final class Driver {
             case "finish" -> complete(command, () -> work(command).inbox().add(command));
             case "cancel" ->
                 complete(command, () -> cancellation(command.number("target")).complete(null));
-            default -> new Thread(() -> complete(command, () -> execute(command))).start();
+            default -> new Thread(() -> complete(command, () -> execute(command.text("op"), command))).start();
         }
     }
 
@@ -96,9 +97,9 @@ public final class Driver {
         }
     }
 
-    private void execute(Command command) throws Exception {
+    private void execute(String op, Command command) throws Exception {
         String name = command.text("name");
-        switch (command.text("op")) {
+        switch (op) {
             case "lock" -> lock(command);
             case "acquire" -> begin(command, client.lock(name).detached().acquire());
             case "release" -> hold(command).close();
@@ -110,18 +111,14 @@ public final class Driver {
                     ((Grant) work(command).subject()).check();
                 }
             }
-            case "put" -> {
-                if (work(command).subject() instanceof Shard shard) {
-                    shard.put(command.text("key"), command.text("value"));
-                } else {
-                    hold(command).put(command.text("key"), command.text("value"));
-                }
-            }
+            case "put" -> put(command);
             case "lead" ->
                 client.election(name)
                         .run(command.text("value"), term -> perform(command, term))
                         .await();
             case "observe" -> observe(command);
+            case "config" ->
+                keepOpen(client.config(command.text("prefix"), values -> command.emit("config", "values", values)));
             case "push" -> client.queue(command.text("queue")).push(command.text("payload"));
             case "work" -> runWorker(command);
             case "shards" -> runShardWorker(command);
@@ -130,7 +127,7 @@ public final class Driver {
                 closed.complete(null);
             }
             case "fork" -> fork(command.flag("linger"));
-            default -> throw new IllegalArgumentException("unknown op " + command.text("op"));
+            default -> throw new IllegalArgumentException("unknown op " + op);
         }
     }
 
@@ -149,12 +146,37 @@ public final class Driver {
         }
     }
 
+    private void put(Command command) {
+        try {
+            if (work(command).subject() instanceof Shard shard) {
+                shard.put(command.text("key"), command.text("value"));
+            } else {
+                hold(command).put(command.text("key"), command.text("value"));
+            }
+        } catch (BatonException e) {
+            failedPuts.put(command.number("work"), e);
+            throw e;
+        }
+    }
+
+    private void nest(Command command) throws Exception {
+        if (command.text("run") == null) {
+            client.lock(command.text("name")).run(hold -> {});
+        } else {
+            execute(command.text("run"), command);
+        }
+    }
+
     private void observe(Command command) {
         Watch<?> watch = client.election(command.text("name"))
                 .observe(current -> current.ifPresentOrElse(
                         leader ->
                                 command.emit("leader", "token", Long.toString(leader.token()), "value", leader.value()),
                         () -> command.emit("leader")));
+        keepOpen(watch);
+    }
+
+    private void keepOpen(Watch<?> watch) {
         closed.join();
         watch.close();
     }
@@ -256,7 +278,7 @@ public final class Driver {
             try {
                 Command received = work.inbox().take();
                 if (received.text("op").equals("nest")) {
-                    complete(received, () -> client.lock(received.text("name")).run(hold -> {}));
+                    complete(received, () -> nest(received));
                 }
                 next = received;
             } catch (InterruptedException e) {
@@ -268,6 +290,7 @@ public final class Driver {
         }
         switch (next.text("outcome")) {
             case "fail" -> throw new FailedException();
+            case "rethrow" -> throw failedPuts.get(work.number());
             case "stop" -> throw new InterruptedException();
             default -> {}
         }

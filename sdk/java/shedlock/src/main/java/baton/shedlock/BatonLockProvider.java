@@ -4,6 +4,7 @@ import baton.BatonException;
 import baton.Client;
 import baton.ExpiringKey;
 import baton.Names;
+import baton.RunningWork;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;
@@ -22,6 +23,8 @@ import net.javacrumbs.shedlock.support.LockException;
  * <p>Each lock is a key with a lease of {@code lockAtMostFor} that nothing renews. An early unlock shortens the lease
  * to the rest of {@code lockAtLeastFor}. The cluster measures both, so they hold even if the process exits, and the
  * clients' clocks need not agree. ShedLock cannot tell a running task that its lock has expired.
+ *
+ * <p>{@link Client#close} waits for the tasks that hold a lock, so that they can unlock it.
  */
 public final class BatonLockProvider implements ExtensibleLockProvider {
     private static final System.Logger LOG = System.getLogger("baton.shedlock");
@@ -45,8 +48,18 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
     public Optional<SimpleLock> lock(LockConfiguration configuration) {
         String name = prefix + Names.escape(configuration.getName());
         long start = System.nanoTime();
-        return translate(() -> client.kv().putIfAbsent(name, client.label(), lease(configuration.getLockAtMostFor())))
-                .map(key -> new BatonLock(key, configuration, start));
+        RunningWork work = translate(() -> client.beginWork("ShedLock task \"" + configuration.getName() + "\""));
+        Optional<SimpleLock> lock = Optional.empty();
+        try {
+            lock = translate(() ->
+                            client.kv().putIfAbsent(name, client.label(), lease(configuration.getLockAtMostFor())))
+                    .map(key -> new BatonLock(key, work, configuration, start));
+            return lock;
+        } finally {
+            if (lock.isEmpty()) {
+                work.close();
+            }
+        }
     }
 
     /** Raises a duration to the cluster's shortest lease. */
@@ -67,16 +80,24 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
 
     private final class BatonLock extends AbstractSimpleLock {
         private final ExpiringKey key;
+        private final RunningWork work;
         private final long start;
 
-        BatonLock(ExpiringKey key, LockConfiguration configuration, long start) {
+        BatonLock(ExpiringKey key, RunningWork work, LockConfiguration configuration, long start) {
             super(configuration);
             this.key = key;
+            this.work = work;
             this.start = start;
         }
 
         @Override
         protected void doUnlock() {
+            try (work) {
+                release();
+            }
+        }
+
+        private void release() {
             Duration rest = restOf(lockConfiguration.getLockAtLeastFor());
             // A rest that is too short for a lease is waited out, so that the lock is not kept longer than asked.
             boolean waitedOut = rest.compareTo(minLease) < 0 && sleep(rest);
@@ -90,12 +111,16 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
             long now = System.nanoTime();
             if (restOf(lockConfiguration.getLockAtMostFor()).isNegative()) {
                 // The lease can outlast lockAtMostFor, but ShedLock requires that an expired lock is not extended.
-                translate(key::delete);
+                try (work) {
+                    translate(key::delete);
+                }
                 return Optional.empty();
+            } else if (translate(() -> key.expireIn(lease(extended.getLockAtMostFor())))) {
+                return Optional.of(new BatonLock(key, work, extended, now));
             }
-            return translate(() -> key.expireIn(lease(extended.getLockAtMostFor())))
-                    ? Optional.of(new BatonLock(key, extended, now))
-                    : Optional.empty();
+            // ShedLock invalidates the lock after a refused extension, so no unlock follows.
+            work.close();
+            return Optional.empty();
         }
 
         private Duration restOf(Duration span) {

@@ -71,6 +71,19 @@ class BatonLockProviderTest {
         assertFalse(isFree(other, "outlives"));
     }
 
+    @Test
+    void closingTheClientWaitsForATaskToUnlock(Client client, Client other) throws Exception {
+        Thread closing = new Thread(client::close);
+        SimpleLock lock = new BatonLockProvider(client)
+                .lock(config("closing", HOUR, Duration.ZERO))
+                .orElseThrow();
+        closing.start();
+        closing.join(300);
+        lock.unlock();
+        closing.join();
+        assertTrue(isFree(other, "closing"));
+    }
+
     @ParameterizedTest
     @ValueSource(ints = {100, 1000})
     void anUnlockFreesTheLockOnceLockAtLeastForHasPassed(int millis, Client client) throws Exception {
