@@ -189,7 +189,9 @@ export class Exchange {
     this.#expect("connection", limit(request.dialTimeout));
     outgoing.on("socket", (socket) => {
       socket.unref();
-      const note = (address: string | undefined): void => void (address && this.addresses.add(address));
+      const note = (address: string | undefined): void => {
+        if (address) this.addresses.add(address);
+      };
       if (outgoing.reusedSocket) {
         note(socket.remoteAddress);
         onConnected();
