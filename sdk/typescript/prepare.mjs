@@ -1,7 +1,7 @@
 // Compiles the package. npm runs this for `npm pack` and for an install from a path, where it does not install the compiler itself.
 
 import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import process from "node:process";
 
 const compiler = "node_modules/typescript/bin/tsc";
@@ -20,3 +20,8 @@ if (!existsSync(compiler)) {
   );
 }
 run(compiler);
+
+// Node.js loads the CommonJS build for both `import` and `require`, so that a process has one copy. Bundlers choose this build for both,
+// through the export condition "module", because an ESM bundle cannot `require` the built-in modules.
+run(compiler, "-p", "tsconfig.esm.json");
+writeFileSync("dist/esm/package.json", '{ "type": "module" }\n');
