@@ -3,12 +3,28 @@ package baton
 import (
 	"context"
 	"iter"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 )
 
-// freshness is the instant until which a view is current. It is 0 while the view's stream is down.
-type freshness struct{ until atomic.Int64 }
+// freshness tracks whether a view is current.
+type freshness struct {
+	// until is an instant, or 0 while the stream is down.
+	until atomic.Int64
+
+	// Only the goroutine that reads the sequence uses these fields.
+	log *slog.Logger
+	// down is set while the log says that the view is not current.
+	down bool
+}
+
+func (f *freshness) markDown(what string, cause error) {
+	if !f.down {
+		f.down = true
+		f.log.Warn("baton: "+what+" is not current", "error", cause)
+	}
+}
 
 func (f *freshness) extend() { f.until.Store(int64(now().add(silenceLimit(keepaliveInterval)))) }
 
@@ -31,29 +47,28 @@ func feed[M any](ctx context.Context, t *transport, what, path string, body obje
 			fresh = view.(*freshness)
 			defer unfedViews.Store(goroutine, fresh)
 		}
+		fresh.log = t.log
 		defer fresh.expire()
 
-		var up, recovering bool
 		onBreak := func(err error) {
 			fresh.expire()
-			if up && ctx.Err() == nil && t.ctx.Err() == nil {
-				up, recovering = false, true
-				t.log.Warn("baton: "+what+" is not current", "error", err)
+			if ctx.Err() == nil && t.ctx.Err() == nil {
+				fresh.markDown(what, err)
 			}
 		}
 		for message, err := range stream[M](ctx, t, request{path: path, body: body, onBreak: onBreak}, keepaliveInterval) {
 			// After an outage, the view is current only once it has stored the new snapshot.
-			if err == nil && !recovering {
+			if err == nil && !fresh.down {
 				fresh.extend()
 			}
 			if !yield(message, err) || err != nil {
 				return
 			}
-			if recovering {
+			if fresh.down {
+				fresh.down = false
 				fresh.extend()
 				t.log.Warn("baton: " + what + " is current again")
 			}
-			up, recovering = true, false
 		}
 	}
 }

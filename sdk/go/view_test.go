@@ -32,3 +32,25 @@ func TestAViewReportsWhetherItIsCurrent(t *testing.T) {
 	equal(t, view.IsCurrent(), false)
 	equal(t, len(lines), 0)
 }
+
+func TestAViewRestartsAfterAPanicOfItsSequence(t *testing.T) {
+	ctx, s := start(t)
+	lines, logger := newLog()
+	c := s.NewClient(baton.Options{Logger: logger})
+	view := must(baton.NewView(func(yield func(string, error) bool) {
+		for config, err := range c.Config(ctx, "app/") {
+			if config.Values["k"] == "bad" {
+				panic("boom")
+			}
+			if !yield(config.Values["k"], err) {
+				return
+			}
+		}
+	}))(t)
+	must(c.Put(ctx, "app/k", []byte("bad")))(t)
+	contains(t, receive(t, lines), "boom")
+	equal(t, view.IsCurrent(), false)
+	must(c.Put(ctx, "app/k", []byte("good")))(t)
+	contains(t, receive(t, lines), "is current again")
+	equal(t, view.Current(), "good")
+}
