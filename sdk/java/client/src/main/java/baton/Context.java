@@ -7,7 +7,7 @@ import java.util.concurrent.locks.ReentrantLock;
 /** The state that all objects of one client share. */
 final class Context {
     final Settings settings;
-    final Threads threads = new Threads();
+    final Threads threads;
     final Transport transport;
     final Shutdown shutdown = new Shutdown(this);
 
@@ -20,7 +20,14 @@ final class Context {
 
     Context(Settings settings) {
         this.settings = settings;
+        threads = new Threads(new Supervisor(settings.ttl, this::abortSession));
         transport = new Transport(settings, threads);
+    }
+
+    private void abortSession() {
+        if (session != null) {
+            session.end(new LostException(LostException.Code.RENEWAL_FAILED, "a background task keeps failing"));
+        }
     }
 
     /** Returns the current session, after opening one if there is none or the last one has ended. */

@@ -26,6 +26,14 @@ public final class Hold extends Grant implements AutoCloseable {
         public void update(Json status) {
             merge(status, true);
         }
+
+        @Override
+        public void resumeRelease() {
+            if (releaseFailed) {
+                session.releaseLater(id());
+                discard();
+            }
+        }
     };
 
     private long id;
@@ -34,6 +42,7 @@ public final class Hold extends Grant implements AutoCloseable {
     private boolean granted;
     private boolean exceedsLimit;
     private boolean streamed;
+    private volatile boolean releaseFailed;
     private volatile boolean draining;
     private volatile Runnable onDraining = () -> {};
 
@@ -185,19 +194,25 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** Ends the hold or the wait, and returns the cause if it had been lost. */
     LostException release(long timeout) {
-        if (!end()) {
-            return null;
+        try {
+            if (!end()) {
+                return null;
+            }
+            LostException reported = session.release(id(), Clock.after(timeout));
+            if (reported != null) {
+                recordLateLoss(reported);
+            }
+            discard();
+            return knownLoss();
+        } catch (Throwable e) {
+            // Unlike a background task, a flag needs no memory.
+            releaseFailed = true;
+            finish();
+            throw e;
         }
-        session.removeHold(id());
-        LostException reported = session.release(id(), Clock.after(timeout));
-        if (reported != null) {
-            recordLateLoss(reported);
-        }
-        finish();
-        return knownLoss();
     }
 
-    /** Drops a hold that the server has refused. */
+    /** Drops a hold without a call, because the server has refused it or its release is taken care of. */
     void discard() {
         end();
         session.removeHold(id());

@@ -103,7 +103,7 @@ final class JobRunner {
     void report(Throwable error) {
         try {
             onError.accept(error);
-        } catch (RuntimeException e) {
+        } catch (RuntimeException | Error e) {
             Threads.LOG.log(Level.ERROR, "the error callback of a worker failed", e);
         }
     }

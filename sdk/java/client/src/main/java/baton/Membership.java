@@ -44,7 +44,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
             hold = next;
             request = updated;
             inDoubt = false;
-            next.whenLost().thenRun(() -> recoverLater(next));
+            next.whenLost().thenRun(context.threads.supervised(() -> recoverLater(next)));
             if (previous != null) {
                 previous.release(Transport.SHORT);
             }

@@ -32,12 +32,16 @@ final class Session {
     private long lastHoldId;
     private long deadline;
     private LostException loss;
+    private boolean revoked;
 
     /** A hold or a job. The session is not closed while it has members, because their work may still be running. */
     interface Member {
         void lose(LostException cause);
 
         default void update(Json holdStatus) {}
+
+        /** Completes a release that an unexpected failure has cut short. Called before each renewal. */
+        default void resumeRelease() {}
     }
 
     private Session(Json opened, long sentAt, Transport transport, Threads threads) {
@@ -61,8 +65,10 @@ final class Session {
         Json opened = transport.runInterruptibly(call);
         Session session = new Session(opened, call.sentAt, transport, threads);
         session.watchClock();
-        threads.create("renew", () -> session.renew(call.sentAt)).start();
-        threads.create("session", session::watch).start();
+        threads.create("session", threads.supervised(session::watch)).start();
+        // Renewals start last, so that they never run alone.
+        threads.create("renew", threads.supervised(() -> session.renew(call.sentAt)))
+                .start();
         return session;
     }
 
@@ -91,6 +97,7 @@ final class Session {
     private void renew(long openedAt) {
         long due = openedAt + ttl / 3;
         while (!awaitEnd(due)) {
+            members().forEach(Member::resumeRelease);
             Call call = new Call("/v1/session/renew", request(), deadline());
             call.lane = Call.Lane.URGENT;
             call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
@@ -103,6 +110,8 @@ final class Session {
                 due = Clock.after(ttl / 10);
             }
         }
+        // The thread that ended the session may have failed halfway, and this thread is supervised.
+        signalLoss();
     }
 
     private synchronized void extend(long newDeadline) {
@@ -238,7 +247,7 @@ final class Session {
         }
     }
 
-    private void releaseLater(long holdId) {
+    void releaseLater(long holdId) {
         if (loss() == null) {
             threads.background(() -> {
                 try {
@@ -263,24 +272,32 @@ final class Session {
     }
 
     private boolean stop(LostException cause) {
-        List<Member> lost;
         synchronized (this) {
             if (loss != null) {
                 return false;
             }
             loss = cause;
-            lost = members();
-            calls.forEach(Call::cancel);
-            closeIfUnused();
+            ended.countDown();
         }
-        lost.forEach(member -> member.lose(cause));
-        ended.countDown();
+        signalLoss();
         return true;
     }
 
+    /** Idempotent. */
+    private void signalLoss() {
+        LostException cause;
+        synchronized (this) {
+            cause = loss;
+            calls.forEach(Call::cancel);
+            closeIfUnused();
+        }
+        members().forEach(member -> member.lose(cause));
+    }
+
     private void closeIfUnused() {
-        if (loss != null && loss.code() != LostException.Code.SESSION_EXPIRED && members.isEmpty()) {
+        if (loss != null && loss.code() != LostException.Code.SESSION_EXPIRED && members.isEmpty() && !revoked) {
             threads.background(() -> revoke(transport, id));
+            revoked = true;
         }
     }
 

@@ -1,7 +1,6 @@
 package baton;
 
 import java.lang.System.Logger.Level;
-import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -159,13 +158,19 @@ final class ShardSync {
 
     /** Ends an ownership whose handler has returned, and retries for as long as the session lives. */
     void release(Shard shard) {
+        context.threads.supervised(() -> sendRelease(shard)).run();
+        synchronized (this) {
+            unfinished--;
+            notifyAll();
+            cancelPollIfDone();
+        }
+    }
+
+    private void sendRelease(Shard shard) {
         shard.hold.discard();
         unreleased.add(Json.of("shard", shard.id()).with("fencing_token", shard.token()));
         synchronized (releasing) {
-            List<Json> batch = new ArrayList<>();
-            while (batch.size() < RELEASE_BATCH && !unreleased.isEmpty()) {
-                batch.add(unreleased.remove());
-            }
+            List<Json> batch = unreleased.stream().limit(RELEASE_BATCH).toList();
             while (!batch.isEmpty() && session.loss() == null) {
                 try {
                     session.run(context.transport.newCall(
@@ -175,11 +180,7 @@ final class ShardSync {
                     pauseAfter("release", e);
                 }
             }
-        }
-        synchronized (this) {
-            unfinished--;
-            notifyAll();
-            cancelPollIfDone();
+            batch.forEach(sent -> unreleased.remove());
         }
     }
 

@@ -13,7 +13,7 @@ import java.util.stream.Stream;
 
 /** The daemon threads of one client. Each starts on first use. */
 final class Threads {
-    static final System.Logger LOG = System.getLogger("baton");
+    static final System.Logger LOG = new SafeLogger(System.getLogger("baton"));
 
     /** Limits how long {@link #close} waits for a thread that is stuck in a callback or a DNS lookup. */
     private static final long JOIN_TIMEOUT = Clock.millis(5000);
@@ -21,13 +21,21 @@ final class Threads {
     private static final long EXIT_CHECK_INTERVAL = Clock.millis(500);
 
     private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
+    private final Supervisor supervisor;
     private final ScheduledThreadPoolExecutor timer =
-            new ScheduledThreadPoolExecutor(1, task -> create("timer", task), new ThreadPoolExecutor.DiscardPolicy());
+            new ScheduledThreadPoolExecutor(1, new ThreadPoolExecutor.DiscardPolicy());
     private final ExecutorService background = pool("background", 1);
     private final ExecutorService callbacks = pool("callbacks", 1);
 
-    Threads() {
+    Threads(Supervisor supervisor) {
+        this.supervisor = supervisor;
         timer.setRemoveOnCancelPolicy(true);
+        staff(timer, "timer");
+    }
+
+    /** Returns a task that restarts {@code task} after a failure. It must be safe to run {@code task} again. */
+    Runnable supervised(Runnable task) {
+        return () -> supervisor.run(task);
     }
 
     /** Returns a thread that has not been started. */
@@ -41,29 +49,38 @@ final class Threads {
 
     /** Returns a fixed pool. After its shutdown, tasks run in the calling thread, so that no signal is dropped. */
     ExecutorService pool(String name, int size) {
-        return new ThreadPoolExecutor(
-                size,
-                size,
-                0,
-                TimeUnit.SECONDS,
-                new LinkedBlockingQueue<>(),
-                task -> create(name, task),
-                (task, pool) -> task.run());
+        ThreadPoolExecutor pool = new ThreadPoolExecutor(
+                size, size, 0, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), (task, closed) -> task.run());
+        staff(pool, name);
+        return pool;
+    }
+
+    /** A full heap can kill a pool's idle thread and prevent its replacement, which would strand the queued tasks. */
+    private void staff(ThreadPoolExecutor pool, String name) {
+        Runnable replace = supervised(pool::prestartCoreThread);
+        pool.setThreadFactory(task -> {
+            Thread thread = create(name, task);
+            thread.setUncaughtExceptionHandler((dying, failure) -> {
+                replace.run();
+                LOG.log(System.Logger.Level.ERROR, dying.getName() + " has failed, and is replaced", failure);
+            });
+            return thread;
+        });
     }
 
     /** Runs a task after a delay. The task must not block, because the timer also signals losses. */
     Future<?> schedule(long nanos, Runnable task) {
-        return timer.schedule(task, nanos, TimeUnit.NANOSECONDS);
+        return timer.schedule(supervised(task), nanos, TimeUnit.NANOSECONDS);
     }
 
     /** Runs a task that makes calls, such as the retry of a release. */
     void background(Runnable task) {
-        background.execute(task);
+        background.execute(supervised(task));
     }
 
     /** Completes a future on the callback thread, where its dependent actions then run. */
     <T> void complete(CompletableFuture<T> future, T value) {
-        callbacks.execute(() -> future.complete(value));
+        callbacks.execute(supervised(() -> future.complete(value)));
     }
 
     void close(boolean join) {

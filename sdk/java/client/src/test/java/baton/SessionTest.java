@@ -79,6 +79,26 @@ class SessionTest {
     }
 
     @Test
+    void aReleaseThatAnErrorCutsShortIsResumed() throws Exception {
+        try (MockServer server =
+                        server(60_000, "open", () -> response(200, "{'session':'1','ttl_ms':900,'safe_ms':60000}"));
+                Client client = clientOf(server).build()) {
+            Hold hold = client.lock("a").acquire();
+            // The first signal of the loss fails, so close() repeats it and fails before it sends the release.
+            Scope failing = new Scope(hold.context, "", null, cause -> {
+                throw new InternalError();
+            });
+            failing.attach();
+            assertThrows(InternalError.class, () -> hold.lose(new LostException(LostException.Code.RELEASED, "")));
+            assertThrows(InternalError.class, hold::close);
+            failing.end();
+            while (ids(server, "release").isEmpty()) {
+                Thread.sleep(10);
+            }
+        }
+    }
+
+    @Test
     void aLossThatOnlyTheReleaseReportsIsThrown() throws Exception {
         try (MockServer server = server(60_000, "release", () -> response(200, "{'lost':{'code':'RELEASED'}}"));
                 Client client = clientOf(server).build()) {
