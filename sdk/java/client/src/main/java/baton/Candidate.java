@@ -2,6 +2,7 @@ package baton;
 
 import java.lang.System.Logger.Level;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ThreadLocalRandom;
 
 /** A running campaign that survives outages and losses. See {@link Election#run}. */
 public final class Candidate implements AutoCloseable {
@@ -41,18 +42,23 @@ public final class Candidate implements AutoCloseable {
         }
     }
 
-    /** Runs one term, and returns whether it ended by a loss or by {@link #close}. */
+    /** Runs one term, and returns whether it ended by a loss, by an outage or by {@link #close}. */
     private boolean serve(Hold leadership, Acquirable.Action<Exception> lead) throws Exception {
         try {
             Acquirable.perform(leadership, Acquirable.withoutResult(lead));
             return leadership.knownLoss() != null;
         } catch (Exception e) {
+            boolean outage = e instanceof UnavailableException || e instanceof OutcomeUnknownException;
             if (task.isLost() || task.isStopping()) {
                 return true;
-            } else if (leadership.knownLoss() == null) {
+            } else if (leadership.knownLoss() == null && !outage) {
                 throw e;
             }
             Threads.LOG.log(Level.WARNING, "campaigning again: " + e);
+            if (outage) {
+                // The work may fail again at once, for example on a call to another cluster.
+                task.pause(Clock.millis(ThreadLocalRandom.current().nextLong(200, 400)));
+            }
             return true;
         }
     }
@@ -66,8 +72,8 @@ public final class Candidate implements AutoCloseable {
     /**
      * Waits until the candidate has stopped.
      *
-     * @throws ExecutionException if the work threw an exception without a loss, the cluster refused the campaign, or
-     *     an enclosing hold was lost
+     * @throws ExecutionException if the work threw an exception without a loss or an outage, the cluster refused the
+     *     campaign, or an enclosing hold was lost
      */
     public void await() throws InterruptedException, ExecutionException {
         task.await();

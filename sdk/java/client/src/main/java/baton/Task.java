@@ -104,7 +104,11 @@ final class Task {
 
     /** Sleeps before a retry, unless the task is stopping. */
     void pause() {
-        Threads.uninterruptibly(() -> stopping.await(RETRY_PAUSE, TimeUnit.NANOSECONDS));
+        pause(RETRY_PAUSE);
+    }
+
+    void pause(long nanos) {
+        Threads.uninterruptibly(() -> stopping.await(nanos, TimeUnit.NANOSECONDS));
     }
 
     void interrupt() {
