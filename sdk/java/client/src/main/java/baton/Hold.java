@@ -1,5 +1,6 @@
 package baton;
 
+import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -42,6 +43,7 @@ public final class Hold extends Grant implements AutoCloseable {
     private boolean granted;
     private boolean exceedsLimit;
     private boolean streamed;
+    private volatile String warning = "";
     private volatile boolean releaseFailed;
     private volatile boolean draining;
     private volatile Runnable onDraining = () -> {};
@@ -256,6 +258,12 @@ public final class Hold extends Grant implements AutoCloseable {
             }
             streamed |= fromStream;
             monitor.notifyAll();
+        }
+        if (fromStream && !status.text("warning").equals(warning)) {
+            warning = status.text("warning");
+            if (!warning.isEmpty()) {
+                Threads.LOG.log(Level.WARNING, "waiting for " + this + ": " + warning);
+            }
         }
         if (status.has("release_requested")) {
             context.threads.complete(

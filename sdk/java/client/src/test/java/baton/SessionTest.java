@@ -10,11 +10,14 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 
 class SessionTest {
@@ -141,6 +144,37 @@ class SessionTest {
                             .list("compare", Json.class)
                             .size());
         }
+    }
+
+    @Test
+    void aWarningIsLoggedWhenItChangesEvenIfTheLoggerFails() throws Exception {
+        String waiting = "{'holds':[{'id':1,'state':'WAITING','warning':'%s'}]}";
+        String news = MockServer.stream(
+                waiting.formatted("key a/1"),
+                waiting.formatted("key a/1"),
+                waiting.formatted("key a/2"),
+                "{'holds':[{'id':1,'state':'HELD'}]}");
+        CompletableFuture<String> stream = new CompletableFuture<>();
+        List<String> logged = new CopyOnWriteArrayList<>();
+        Logger logger = Logger.getLogger("baton");
+        logger.setFilter(entry -> {
+            logged.add(entry.getMessage());
+            throw new IllegalStateException();
+        });
+        try (MockServer server = new MockServer(request -> switch (request.path()) {
+                    case "/v1/session/watch" -> stream.join();
+                    case "/v1/session/acquire" -> {
+                        stream.complete(news);
+                        yield response(200, "{'state':'WAITING'}");
+                    }
+                    default -> response(200, "{'session':'1','ttl_ms':60000,'safe_ms':60000}");
+                });
+                Client client = clientOf(server).build()) {
+            client.lock("a").acquire();
+        } finally {
+            logger.setFilter(null);
+        }
+        assertEquals(List.of("waiting for lock \"a\": key a/1", "waiting for lock \"a\": key a/2"), logged);
     }
 
     @Test
