@@ -177,27 +177,27 @@ func TestAStreamFollowsAFailover(t *testing.T) {
 	equal(t, next().Values["k"], "v")
 }
 
-func TestStreamsSkipStaleAndRepeatedStates(t *testing.T) {
+func TestStreamsSkipRepeatedStatesAndAcceptALowerRevision(t *testing.T) {
 	t.Parallel()
 	state := func(revision int, value string) string {
 		return fmt.Sprintf(`{"result": {"revision": "%d", "values": {"k": %q}, "leader": {"fencing_token": "1", "value": %[2]q}}}`, revision, value)
 	}
 	denied := `{"error": {"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}}`
-	endpoint := mock(t, respond(200, state(5, "a")+state(4, "stale")+state(6, "a")+state(7, "b")+denied))
+	endpoint := mock(t, respond(200, state(5, "a")+state(6, "a")+state(2, "reset")+state(7, "b")+denied))
 	c := newClient(t, baton.Options{Endpoints: []string{endpoint}})
 
 	var seen []string
 	for config, err := range c.Config(t.Context(), "app/") {
 		seen = append(seen, fmt.Sprint(config.Values["k"], errors.Is(err, baton.ErrDenied)))
 	}
-	equal(t, seen, []string{"afalse", "bfalse", "true"})
+	equal(t, seen, []string{"afalse", "resetfalse", "bfalse", "true"})
 	seen = nil
 	for leader := range c.Election("e").Observe(t.Context()) {
 		if leader != nil {
 			seen = append(seen, leader.Value)
 		}
 	}
-	equal(t, seen, []string{"a", "b"})
+	equal(t, seen, []string{"a", "reset", "b"})
 }
 
 func enableAuth(t *testing.T, s *batontest.Server) {
