@@ -55,6 +55,12 @@ class BatonLockProviderTest {
         }
     }
 
+    private static boolean refusesNewWork(Client client) {
+        return CompletableFuture.runAsync(() -> client.beginWork("probe").close())
+                .handle((none, refusal) -> refusal != null)
+                .join();
+    }
+
     @Test
     void aRunningTaskBlocksOnlyItsOwnName(Client client, Client other) {
         assertTrue(execute(client, config("orders/42", HOUR, Duration.ZERO), () -> {
@@ -78,7 +84,9 @@ class BatonLockProviderTest {
                 .lock(config("closing", HOUR, Duration.ZERO))
                 .orElseThrow();
         closing.start();
-        closing.join(300);
+        while (!refusesNewWork(client)) {
+            Thread.sleep(10);
+        }
         lock.unlock();
         closing.join();
         assertTrue(isFree(other, "closing"));
