@@ -16,8 +16,9 @@ use baton_client::{Client, Error, Get, Notification, Watch, WatchError, Watcher,
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use crate::freshness::{Freshness, Reporter};
 use crate::response::revision;
-use crate::retry::{Backoff, OUTAGE, is_transient, is_transient_watch};
+use crate::retry::{Backoff, is_transient, is_transient_watch};
 use crate::task::Task;
 
 /// An in-memory copy of all keys under a prefix, kept current by a watch. Reads send no request.
@@ -45,6 +46,7 @@ struct Shared {
     client: Client,
     prefix: Bytes,
     state: watch::Sender<State>,
+    freshness: Freshness,
 }
 
 #[derive(Default)]
@@ -106,6 +108,7 @@ impl Cache {
             client: client.clone(),
             prefix: Bytes::copy_from_slice(prefix.as_ref()),
             state: watch::Sender::default(),
+            freshness: Freshness::default(),
         });
         let mut backoff = Backoff::new();
         let watcher = loop {
@@ -116,7 +119,9 @@ impl Cache {
                 Err(_) => backoff.pause().await,
             }
         };
-        let task = Task::spawn(follow(shared.clone(), watcher));
+        let mut reporter = shared.reporter();
+        reporter.loaded();
+        let task = Task::spawn(follow(shared.clone(), watcher, reporter));
         Ok(Self {
             handle: Arc::new(Handle {
                 shared,
@@ -128,6 +133,15 @@ impl Cache {
     /// Returns the cache's revision. The cache reflects every change up to and including it.
     pub fn revision(&self) -> i64 {
         self.state().borrow().revision
+    }
+
+    /// Returns whether the cache's watch is up. From a detected disconnect until the reload, the cache may serve stale data.
+    pub fn is_current(&self) -> bool {
+        self.freshness().is_current()
+    }
+
+    pub(crate) fn freshness(&self) -> &Freshness {
+        &self.handle.shared.freshness
     }
 
     /// Returns the key-value pair with this key.
@@ -274,6 +288,12 @@ impl State {
 }
 
 impl Shared {
+    fn reporter(&self) -> Reporter {
+        let prefix = String::from_utf8_lossy(&self.prefix);
+        self.freshness
+            .reporter(format!("the keys under {prefix:?}"))
+    }
+
     /// Loads all keys, and returns a watch that delivers every later change.
     async fn list_and_watch(&self) -> Result<Watcher, WatchError> {
         // A watch that outlasts the read proves that both saw the same cluster.
@@ -296,34 +316,30 @@ impl Shared {
     }
 }
 
-async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
-    let prefix = String::from_utf8_lossy(&shared.prefix);
+async fn follow(shared: Arc<Shared>, mut watcher: Watcher, mut reporter: Reporter) {
     loop {
         match watcher.next().await {
-            Ok(notification) => {
-                shared.state.send_modify(|state| state.apply(notification));
-                continue;
+            Ok(notification) => shared.state.send_modify(|state| state.apply(notification)),
+            Err(error) => {
+                reporter.interrupted(error);
+                watcher = reload(&shared, &mut reporter).await;
             }
-            Err(error) => tracing::debug!(%prefix, "reloading the cache: {error}"),
         }
-        let mut backoff = Backoff::new();
-        let mut is_reported = false;
-        watcher = loop {
-            match shared.list_and_watch().await {
-                Ok(watcher) => break watcher,
-                Err(error) if is_reported || is_transient_watch(&error) => {
-                    tracing::debug!(%prefix, "cannot load the cache: {error}");
-                }
-                Err(error) => {
-                    is_reported = true;
-                    tracing::warn!(target: OUTAGE, "the keys under {prefix:?} are stale, because they cannot be read ({error}); retrying");
-                }
+    }
+}
+
+async fn reload(shared: &Shared, reporter: &mut Reporter) -> Watcher {
+    let mut backoff = Backoff::new();
+    loop {
+        match shared.list_and_watch().await {
+            Ok(watcher) => {
+                reporter.loaded();
+                return watcher;
             }
-            backoff.pause().await;
-        };
-        if is_reported {
-            tracing::info!(target: OUTAGE, "the keys under {prefix:?} are current again");
+            Err(error) if is_transient_watch(&error) => reporter.interrupted(error),
+            Err(error) => reporter.refused(error),
         }
+        backoff.pause().await;
     }
 }
 
@@ -357,6 +373,10 @@ impl Changes {
             // Cannot fail, because `self.cache` owns the sender.
             let _ = self.state.changed().await;
         }
+    }
+
+    pub(crate) fn cache(&self) -> &Cache {
+        &self.cache
     }
 
     fn take(&self) -> Change {

@@ -58,6 +58,7 @@ mod double_barrier;
 mod election;
 mod error;
 mod fence;
+mod freshness;
 mod group;
 mod hold;
 mod labels;
@@ -93,7 +94,9 @@ pub use counter::{Counter, Sequence};
 #[cfg(feature = "cron")]
 pub use cron::{Cron, CronNotice, CronRun, Missed, Schedule, list_schedules};
 pub use double_barrier::{DoubleBarrier, EnterError, Inside, Members};
-pub use election::{Candidate, Election, Leader, LeaderEvent, LeaderLatch, Leadership};
+pub use election::{
+    Candidate, Election, Leader, LeaderEvent, LeaderLatch, LeaderObserver, Leadership,
+};
 pub use error::Error;
 pub use fence::{Fence, Token};
 pub use group::{Group, GroupMembers, MemberEvent, Membership};

@@ -13,6 +13,7 @@ use baton_recipes_core::config::setting;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
+use crate::freshness::Freshness;
 use crate::retry::Backoff;
 use crate::task::Task;
 use crate::{Cache, Error, Snapshot};
@@ -42,6 +43,8 @@ struct State<T> {
     /// Number of values applied after the initial one. Revisions cannot serve, because they repeat after a cluster reset.
     generation: u64,
     fault: Option<Error>,
+    /// The flag of the cache, once the cache is open.
+    freshness: Option<Freshness>,
 }
 
 /// Raw values by key, with the prefix stripped.
@@ -122,7 +125,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     pub async fn open(self) -> Result<Config<T>, Error> {
         let Self { client, source } = self;
         let cache = Cache::open(&client, &source.prefix).await;
-        let (texts, state) = match source.first(cache.as_ref()).await {
+        let (texts, mut state) = match source.first(cache.as_ref()).await {
             Ok(good) => good,
             Err(fault) => {
                 let good = match &source.last_good {
@@ -149,13 +152,15 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                         revision,
                         generation: 0,
                         fault,
+                        freshness: None,
                     },
                 )
             }
         };
         let seen = state.generation;
-        let (sender, state) = watch::channel(state);
         let cache = cache.ok();
+        state.freshness = cache.as_ref().map(|cache| cache.freshness().clone());
+        let (sender, state) = watch::channel(state);
         let task = Task::spawn(source.follow(client, cache, texts, sender));
         Ok(Config {
             state,
@@ -202,6 +207,13 @@ impl<T> Config<T> {
     /// Returns the reason why the latest stored configuration is not in use, or `None` if it is.
     pub fn fault(&self) -> Option<Error> {
         self.state.borrow().fault.clone()
+    }
+
+    /// Returns whether the configuration's watch is up. From a detected disconnect until the reload, [`get`](Self::get) may return
+    /// a stale value. [`fault`](Self::fault) reports an invalid configuration.
+    pub fn is_current(&self) -> bool {
+        let state = self.state.borrow();
+        state.freshness.as_ref().is_some_and(Freshness::is_current)
     }
 
     /// Waits for a new configuration and returns it. Returns immediately if one was applied since the last call, or since
@@ -265,6 +277,7 @@ impl<T: DeserializeOwned> Source<T> {
                 revision,
                 generation: 0,
                 fault,
+                freshness: None,
             },
         ))
     }
@@ -292,6 +305,7 @@ impl<T: DeserializeOwned> Source<T> {
                 }
             },
         };
+        state.send_modify(|state| state.freshness = Some(cache.freshness().clone()));
         let mut changes = cache.changes();
         loop {
             changes.next().await;
@@ -312,12 +326,13 @@ impl<T: DeserializeOwned> Source<T> {
                         revision,
                         "applied a new configuration"
                     );
-                    let generation = state.borrow().generation + 1;
-                    state.send_replace(State {
-                        value: Arc::new(value),
-                        revision,
-                        generation,
-                        fault: None,
+                    let mut value = Arc::new(value);
+                    state.send_modify(|state| {
+                        // The previous value is dropped outside the lock, because its destructor is the application's code.
+                        std::mem::swap(&mut state.value, &mut value);
+                        state.revision = revision;
+                        state.generation += 1;
+                        state.fault = None;
                     });
                     self.save_last_good(revision, &texts).await;
                     used = texts;

@@ -18,7 +18,7 @@ use crate::response::revision;
 use crate::retry::Backoff;
 use crate::{Acquire, Error, Grant, LossReason, Name, Session, Token};
 
-pub use observe::{Leader, LeaderEvent};
+pub use observe::{Leader, LeaderEvent, LeaderObserver};
 pub use priority::Candidate;
 
 /// An election, shared with every client that uses etcd's key layout. Cheap to clone.
@@ -103,7 +103,7 @@ impl Election {
     }
 
     /// Returns a stream of the current leader and every later change. Changes in quick succession may be coalesced. The stream
-    /// pauses while the server is unreachable, then resumes where it stopped.
+    /// pauses while the server is unreachable, then reads the leader again.
     ///
     /// The stream ends only with an error. It needs no session, so it continues after this election's session has ended.
     /// You can drop it at any time.
@@ -111,7 +111,7 @@ impl Election {
     /// # Errors
     /// As the last item: [`Error::Invalid`] for an invalid name, [`Error::Client`] if the server rejects the request.
     pub fn observe(&self) -> BoxStream<'static, Result<LeaderEvent, Error>> {
-        observe::events(self.session.client(), &self.name)
+        self.observer().into_stream()
     }
 
     /// Campaigns in the background for as long as the session lives, and again after each loss. Dropping the latch resigns in the

@@ -1,12 +1,14 @@
 //! Observing an election: a stream of leader changes.
 
 use std::collections::VecDeque;
+use std::fmt;
 
 use baton_client::mvccpb::{KeyValue, event::EventType};
 use baton_client::{Client, Get, Notification, Watch, WatchError, Watcher};
-use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
 
+use super::Election;
+use crate::freshness::{Freshness, Reporter};
 use crate::mutex::Waiter;
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient};
@@ -34,8 +36,8 @@ pub enum LeaderEvent {
         /// As of this revision.
         at: i64,
     },
-    /// Some changes were compacted before they could be read, or the cluster was reset. An event follows if the leader differs
-    /// from the last one reported.
+    /// Some changes were compacted before they could be read, or the cluster was reset to a lower revision or another cluster ID.
+    /// An event follows if the leader differs from the last one reported.
     Resynced,
 }
 
@@ -80,131 +82,166 @@ impl Reported {
     }
 }
 
-/// Reads the leader, then watches its key, or the whole queue if there is no leader. A new leader is always read, never inferred
-/// from events.
-struct Observer {
+/// An observer of an election's leader, returned by [`Election::observer`].
+// Reads the leader, then watches its key, or the whole queue if there is no leader. A new leader is always read, never inferred
+// from events. A watch is never resumed on another connection, because the cluster may have been reset in between.
+pub struct LeaderObserver {
     client: Client,
     name: Name,
     reported: Reported,
-    /// The first key of the queue, if it is foreign. No candidate leads until it is deleted.
-    foreign_key: Option<Bytes>,
     watcher: Option<Watcher>,
+    /// Whether `watcher` delivers every change since the last read.
+    is_synced: bool,
     /// Events not yet returned.
     pending: VecDeque<LeaderEvent>,
-    /// Revision up to which changes have been processed; `None` if the leader must be read.
-    seen: Option<i64>,
+    /// Cluster ID of the last read.
+    cluster: Option<u64>,
+    /// Revision up to which changes have been processed.
+    seen: i64,
+    reporter: Reporter,
 }
 
-impl Observer {
-    async fn next(&mut self) -> Result<LeaderEvent, Error> {
+impl fmt::Debug for LeaderObserver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LeaderObserver")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Election {
+    /// Like [`observe`](Self::observe), but returns an observer that also reports whether it
+    /// [is current](LeaderObserver::is_current).
+    pub fn observer(&self) -> LeaderObserver {
+        let what = format!("the leader of election {:?}", self.name.to_string());
+        LeaderObserver {
+            client: self.session.client().clone(),
+            name: self.name.clone(),
+            reported: Reported::Nothing,
+            watcher: None,
+            is_synced: false,
+            pending: VecDeque::new(),
+            cluster: None,
+            seen: 0,
+            reporter: Freshness::default().reporter(what),
+        }
+    }
+}
+
+impl LeaderObserver {
+    /// Returns the current leader on the first call, and waits for a change on later calls. The observer connects and reloads only
+    /// during this call.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if the server rejects the request.
+    pub async fn next(&mut self) -> Result<LeaderEvent, Error> {
         self.name.check()?;
         let mut backoff = Backoff::new();
         loop {
-            // Start the watch before returning a read. The caller may not poll again until after a cluster reset, which only a
-            // running watch detects.
-            if (self.watcher.is_some() || self.seen.is_none())
-                && let Some(event) = self.pending.pop_front()
-            {
+            if let Some(event) = self.pending.pop_front() {
                 return Ok(event);
             }
-            let result = match self.seen {
-                None => self.read_leader().await.map_err(WatchError::Failed),
-                Some(seen) => self.watch(seen).await,
+            let Err(error) = self.advance().await else {
+                backoff = Backoff::new();
+                continue;
             };
-            match result {
-                // A successful read does not mean that the watch will succeed, so only a watch resets the backoff.
-                Ok(()) if self.watcher.is_some() => backoff = Backoff::new(),
-                Ok(()) => {}
-                Err(WatchError::Failed(error)) if !is_transient(&error) => return Err(error.into()),
-                Err(WatchError::Compacted { .. } | WatchError::Reset { .. }) => {
-                    self.seen = None;
-                    self.pending.push_back(LeaderEvent::Resynced);
-                }
-                Err(error) => {
-                    tracing::debug!(name = %self.name, "retrying election observation: {error}");
-                    self.seen = None;
-                    backoff.pause().await;
-                }
+            self.watcher = None;
+            self.reporter.interrupted(&error);
+            match error {
+                WatchError::Failed(error) if !is_transient(&error) => return Err(error.into()),
+                WatchError::Compacted { .. } => self.pending.push_back(LeaderEvent::Resynced),
+                _ => backoff.pause().await,
             }
         }
     }
 
-    async fn read_leader(&mut self) -> Result<(), baton_client::Error> {
-        self.watcher = None;
+    /// Returns whether the observer's watch is up. From a detected disconnect until [`next`](Self::next) has reloaded the leader,
+    /// the last event may be stale.
+    pub fn is_current(&self) -> bool {
+        self.is_synced && self.is_watching()
+    }
+
+    fn is_watching(&self) -> bool {
+        self.watcher.as_ref().is_some_and(|it| !it.has_ended())
+    }
+
+    /// Waits for the next change, or reloads the leader.
+    async fn advance(&mut self) -> Result<(), WatchError> {
+        match &mut self.watcher {
+            Some(watcher) if self.is_synced => {
+                let notification = watcher.next().await?;
+                return self.apply(notification);
+            }
+            Some(_) => {}
+            // Starts the watch that the next read is checked against.
+            None => self.read_and_watch().await?,
+        }
+        self.read_and_watch().await
+    }
+
+    async fn read_and_watch(&mut self) -> Result<(), WatchError> {
+        self.is_synced = false;
         let first = Get::prefix(self.name.prefix()).first_created();
         let mut response = self.client.get(first).await?;
         let revision = revision(response.header.as_ref());
-        self.seen = Some(revision);
-        let mut first = response.kvs.pop();
-        let foreign = first.take_if(|first| self.name.session_of(first).is_none());
-        self.foreign_key = foreign.map(|pair| pair.key);
-        let event = self.reported.update(&self.name, first, revision)?;
+        let cluster = response.header.as_ref().map(|header| header.cluster_id);
+        if self.cluster.is_some() && (cluster != self.cluster || revision < self.seen) {
+            self.pending.push_back(LeaderEvent::Resynced);
+        }
+        (self.cluster, self.seen) = (cluster, revision);
+        let first = response.kvs.pop();
+        let watch = match &first {
+            Some(pair) => Watch::key(&pair.key),
+            None => Watch::prefix(self.name.prefix()).puts(),
+        };
+        // No candidate leads while the first key is foreign.
+        let leader = first.filter(|first| self.name.session_of(first).is_some());
+        let event = self.reported.update(&self.name, leader, revision)?;
         self.pending.extend(event);
+        let watch = watch.from(revision + 1);
+        let watcher = self.client.watch_until_disconnect(watch).await?;
+        // If the previous watch is still up, the read and the new watch saw the same cluster.
+        self.is_synced = self.is_watching();
+        self.watcher = Some(watcher);
+        if self.is_synced {
+            self.reporter.loaded();
+        }
         Ok(())
     }
 
-    /// Starts a watch after the revision `seen`, or waits for the next change if one is running.
-    async fn watch(&mut self, seen: i64) -> Result<(), WatchError> {
-        let Some(watcher) = &mut self.watcher else {
-            let watch = match (&self.reported, &self.foreign_key) {
-                (Reported::Leader(pair), _) => Watch::key(&pair.key),
-                (_, Some(key)) => Watch::key(key),
-                _ => Watch::prefix(self.name.prefix()).puts(),
-            };
-            self.watcher = Some(self.client.watch(watch.from(seen + 1)).await?);
-            return Ok(());
-        };
-        let notification = watcher.next().await?;
-        self.seen = Some(notification.revision);
-        if notification.events.is_empty() {
-            return Ok(());
-        }
-        self.changed(notification).await
-    }
-
-    async fn changed(&mut self, notification: Notification) -> Result<(), WatchError> {
+    fn apply(&mut self, notification: Notification) -> Result<(), WatchError> {
+        self.seen = notification.revision;
+        let has_leader = matches!(self.reported, Reported::Leader(_));
         let put = EventType::Put as i32;
-        if matches!(self.reported, Reported::Leader(_))
-            && notification.events.iter().all(|event| event.r#type == put)
-        {
-            let pairs = notification.events.into_iter().filter_map(|event| event.kv);
-            for pair in pairs {
-                let event = self
-                    .reported
-                    .update(&self.name, Some(pair), notification.revision)?;
+        let events = notification.events;
+        self.is_synced = events.iter().all(|event| has_leader && event.r#type == put);
+        if self.is_synced {
+            for pair in events.into_iter().filter_map(|event| event.kv) {
+                let event = self.reported.update(&self.name, Some(pair), self.seen)?;
                 self.pending.extend(event);
             }
-            return Ok(());
         }
-        Ok(self.read_leader().await?)
+        Ok(())
     }
-}
 
-pub(super) fn events(
-    client: &Client,
-    name: &Name,
-) -> BoxStream<'static, Result<LeaderEvent, Error>> {
-    let observer = Observer {
-        client: client.clone(),
-        name: name.clone(),
-        reported: Reported::Nothing,
-        foreign_key: None,
-        watcher: None,
-        pending: VecDeque::new(),
-        seen: None,
-    };
-    let events = unfold(Some(observer), |observer| async {
-        let mut observer = observer?;
-        match observer.next().await {
-            Ok(event) => Some((Ok(event), Some(observer))),
-            Err(error) => Some((Err(error), None)),
-        }
-    });
-    events.boxed()
+    pub(super) fn into_stream(self) -> BoxStream<'static, Result<LeaderEvent, Error>> {
+        let events = unfold(Some(self), |observer| async {
+            let mut observer = observer?;
+            match observer.next().await {
+                Ok(event) => Some((Ok(event), Some(observer))),
+                Err(error) => Some((Err(error), None)),
+            }
+        });
+        events.boxed()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     fn pair(key: &'static str, create_revision: i64, mod_revision: i64) -> Option<KeyValue> {

@@ -5,6 +5,7 @@ use baton_recipes_core::discovery;
 use bytes::Bytes;
 
 use super::instance::Instance;
+use crate::freshness::Freshness;
 use crate::{Changes, Error, KeyChange, directory};
 
 /// The change to one instance.
@@ -47,6 +48,15 @@ impl InstanceChanges {
                 return changes;
             }
         }
+    }
+
+    /// Returns whether the subscription's watch is up. From a detected disconnect until the reload, changes are delayed.
+    pub fn is_current(&self) -> bool {
+        self.freshness().is_current()
+    }
+
+    pub(super) fn freshness(&self) -> &Freshness {
+        self.changes.cache().freshness()
     }
 
     fn decode(&self, change: KeyChange) -> Option<InstanceChange> {

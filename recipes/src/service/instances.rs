@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::changes::{InstanceChange, InstanceChanges};
 use super::instance::Instance;
+use crate::freshness::Freshness;
 use crate::task::Task;
 
 /// A watched list of a service's instances. Reads send no request.
@@ -21,6 +22,7 @@ use crate::task::Task;
 #[derive(Clone)]
 pub struct Instances {
     view: watch::Receiver<View>,
+    freshness: Freshness,
     _task: Arc<Task>,
 }
 
@@ -52,6 +54,7 @@ impl Instances {
         let mut view = View::default();
         view.apply(changes.next().await);
         let (sender, view) = watch::channel(view);
+        let freshness = changes.freshness().clone();
         let task = Task::spawn(async move {
             loop {
                 let changes = changes.next().await;
@@ -61,6 +64,7 @@ impl Instances {
         });
         Self {
             view,
+            freshness,
             _task: Arc::new(task),
         }
     }
@@ -78,6 +82,11 @@ impl Instances {
     /// Picks a ready instance by weighted random selection. Returns `None` if no ready instance has a nonzero weight.
     pub fn pick(&self) -> Option<Instance> {
         self.view.borrow().pick(chance()).cloned()
+    }
+
+    /// Returns whether the list's watch is up. From a detected disconnect until the reload, the list may be stale.
+    pub fn is_current(&self) -> bool {
+        self.freshness.is_current()
     }
 
     /// Waits until the list has changed since the last call, or since opening. A clone inherits what its original has seen.

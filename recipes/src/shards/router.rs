@@ -14,7 +14,8 @@ use tonic::Streaming;
 use super::group::ShardGroup;
 use super::info::ShardOwner;
 use crate::Error;
-use crate::retry::{Backoff, OUTAGE, is_transient};
+use crate::freshness::{Freshness, Reporter};
+use crate::retry::{Backoff, is_transient};
 use crate::task::Task;
 
 /// Time without a message after which the stream is opened again. The server sends a keepalive about every 10 s.
@@ -27,6 +28,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 #[derive(Clone)]
 pub struct ShardRouter {
     routes: watch::Receiver<Routes>,
+    freshness: Freshness,
     _task: Arc<Task>,
 }
 
@@ -46,9 +48,13 @@ impl ShardGroup {
         let mut routes = Routes::default();
         routes.apply(snapshot);
         let (sender, routes) = watch::channel(routes);
-        let task = Task::spawn(follow(self.clone(), sender, changes));
+        let freshness = Freshness::default();
+        let mut reporter = reporter(self, &freshness);
+        reporter.loaded();
+        let task = Task::spawn(follow(self.clone(), sender, changes, reporter));
         Ok(ShardRouter {
             routes,
+            freshness,
             _task: Arc::new(task),
         })
     }
@@ -83,6 +89,11 @@ impl ShardRouter {
     /// Returns all owners, ordered by the name of the shard.
     pub fn owners(&self) -> Vec<ShardOwner> {
         self.routes.borrow().owners.values().cloned().collect()
+    }
+
+    /// Returns whether the router's stream is up. From a detected disconnect until the reload, the owners may be stale.
+    pub fn is_current(&self) -> bool {
+        self.freshness.is_current()
     }
 
     /// Waits until the owners may have changed since the last call. Cancel safe.
@@ -122,39 +133,47 @@ impl Routes {
     }
 }
 
+fn reporter(group: &ShardGroup, freshness: &Freshness) -> Reporter {
+    freshness.reporter(format!("the owners of shard group {:?}", group.name()))
+}
+
 async fn follow(
     group: ShardGroup,
     routes: watch::Sender<Routes>,
     mut stream: Streaming<ShardOwnerChanges>,
+    mut reporter: Reporter,
 ) {
     loop {
-        while let Ok(Ok(Some(changes))) = timeout(IDLE_TIMEOUT, stream.message()).await {
-            routes.send_if_modified(|routes| routes.apply(changes));
-        }
-        let snapshot;
-        (snapshot, stream) = reopen(&group).await;
-        routes.send_if_modified(|routes| routes.apply(snapshot));
+        let cause = match timeout(IDLE_TIMEOUT, stream.message()).await {
+            Ok(Ok(Some(changes))) => {
+                routes.send_if_modified(|routes| routes.apply(changes));
+                continue;
+            }
+            Ok(Ok(None)) => "the stream ended".to_owned(),
+            Ok(Err(status)) => status.message().to_owned(),
+            Err(_) => format!("no keepalive for {IDLE_TIMEOUT:?}"),
+        };
+        reporter.interrupted(cause);
+        stream = reload(&group, &routes, &mut reporter).await;
     }
 }
 
-async fn reopen(group: &ShardGroup) -> (ShardOwnerChanges, Streaming<ShardOwnerChanges>) {
-    let (name, mut backoff, mut is_reported) = (group.name(), Backoff::new(), false);
+async fn reload(
+    group: &ShardGroup,
+    routes: &watch::Sender<Routes>,
+    reporter: &mut Reporter,
+) -> Streaming<ShardOwnerChanges> {
+    let mut backoff = Backoff::new();
     loop {
         backoff.pause().await;
-        match group.client.watch_shard_owners(name).await {
-            Ok(opened) => {
-                if is_reported {
-                    tracing::info!(target: OUTAGE, "the owners of shard group {name:?} are current again");
-                }
-                return opened;
+        match group.client.watch_shard_owners(group.name()).await {
+            Ok((snapshot, stream)) => {
+                routes.send_if_modified(|routes| routes.apply(snapshot));
+                reporter.loaded();
+                return stream;
             }
-            Err(error) if is_reported || is_transient(&error) => {
-                tracing::debug!(group = name, "cannot watch the shard owners: {error}");
-            }
-            Err(error) => {
-                is_reported = true;
-                tracing::warn!(target: OUTAGE, "the owners of shard group {name:?} are stale, because they cannot be read ({error}); retrying");
-            }
+            Err(error) if is_transient(&error) => reporter.interrupted(error),
+            Err(error) => reporter.refused(error),
         }
     }
 }

@@ -3,7 +3,7 @@
 use baton_client::{Delete, Put, Txn};
 use baton_recipes::{Cache, Change};
 
-use crate::support::{Server, on_both};
+use crate::support::{Server, on_both, wait_for_warning};
 
 /// Formats the changed keys as `key=value`, with `-` for a deletion.
 fn reported(change: &Change) -> Vec<String> {
@@ -45,6 +45,19 @@ on_both! {
         assert_eq!(cache.get("c/b").unwrap().value, "1", "a disconnected cache keeps its values");
         proxy.heal();
         assert_eq!(reported(&changes.next().await), ["c/a=-", "c/b=2", "c/d=1"]);
+    }
+
+    async fn a_cache_is_not_current_while_it_is_disconnected(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        let cache = Cache::open(&client, "disconnected/").await.unwrap();
+        assert!(cache.is_current());
+        proxy.cut();
+        wait_for_warning("the view of the keys under \"disconnected/\" is not current").await;
+        assert!(!cache.is_current());
+        proxy.heal();
+        while !cache.is_current() {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
     }
 
     async fn wait_for_accepts_a_revision_outside_the_prefix(server: Server) {
