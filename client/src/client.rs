@@ -1,10 +1,12 @@
 //! The `Client` type and its KV API.
 
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use baton_proto::etcdserverpb as pb;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use pb::kv_client::KvClient;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -396,8 +398,8 @@ impl Client {
         let id = self.shared.next_watch.fetch_add(1, Ordering::Relaxed);
         let mailbox = Arc::new(Mailbox::new(options.watch_buffer));
         let (created, confirmation) = oneshot::channel();
-        let hub = served(&self.shared.watches, |commands| {
-            tokio::spawn(watch_hub::serve(self.shared.core.clone(), commands));
+        let hub = served("watch", &self.shared.watches, |commands| {
+            watch_hub::serve(self.shared.core.clone(), commands)
         });
         let mut watcher = Watcher::new(id, mailbox.clone(), hub.clone(), confirmation);
         let _ = hub.send(Command::Begin(Box::new(Begin {
@@ -433,23 +435,30 @@ impl Client {
 
     /// Returns the channel to the lease renewal task.
     pub(crate) fn renewals(&self) -> mpsc::UnboundedSender<renewals::RenewalRequest> {
-        served(&self.shared.renewals, |asks| {
-            tokio::spawn(renewals::serve(self.shared.core.clone(), asks));
+        served("lease renewal", &self.shared.renewals, |asks| {
+            renewals::serve(self.shared.core.clone(), asks)
         })
     }
 }
 
-/// Returns the channel to a background task. Spawns the task on first use, and again if it has ended with its runtime.
-fn served<T>(
+/// Returns the channel to a background task. Spawns the task on first use, and again if it has panicked or ended with its
+/// runtime.
+fn served<T, F: Future<Output = ()> + Send + 'static>(
+    what: &'static str,
     sender: &Mutex<Option<mpsc::UnboundedSender<T>>>,
-    spawn: impl FnOnce(mpsc::UnboundedReceiver<T>),
+    serve: impl FnOnce(mpsc::UnboundedReceiver<T>) -> F,
 ) -> mpsc::UnboundedSender<T> {
     let mut sender = sender.lock();
     if let Some(sender) = sender.as_ref().filter(|sender| !sender.is_closed()) {
         return sender.clone();
     }
     let (new, receiver) = mpsc::unbounded_channel();
-    spawn(receiver);
+    let task = AssertUnwindSafe(serve(receiver)).catch_unwind();
+    tokio::spawn(task.map(move |result| {
+        if result.is_err() {
+            tracing::error!("the {what} task panicked; the next request restarts it");
+        }
+    }));
     *sender = Some(new.clone());
     new
 }

@@ -58,7 +58,7 @@ impl Client {
         let limit = self.shared.core.options.request_timeout;
         match tokio::time::timeout(limit, replied).await {
             Ok(Ok(result)) => result,
-            // Happens only while the runtime is shutting down.
+            // Happens only if the task has panicked or the runtime is shutting down.
             Ok(Err(_)) => Err(Error::Unknown {
                 reason: "the lease renewal task has stopped".to_owned(),
             }),

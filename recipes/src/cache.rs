@@ -121,7 +121,11 @@ impl Cache {
         };
         let mut reporter = shared.reporter();
         reporter.loaded();
-        let task = Task::spawn(follow(shared.clone(), watcher, reporter));
+        let first = follow(shared.clone(), Some(watcher), reporter);
+        let task = Task::supervise("cache", first, {
+            let shared = shared.clone();
+            move || follow(shared.clone(), None, shared.reporter())
+        });
         Ok(Self {
             handle: Arc::new(Handle {
                 shared,
@@ -316,7 +320,11 @@ impl Shared {
     }
 }
 
-async fn follow(shared: Arc<Shared>, mut watcher: Watcher, mut reporter: Reporter) {
+async fn follow(shared: Arc<Shared>, watcher: Option<Watcher>, mut reporter: Reporter) {
+    let mut watcher = match watcher {
+        Some(watcher) => watcher,
+        None => reload(&shared, &mut reporter).await,
+    };
     loop {
         match watcher.next().await {
             Ok(notification) => shared.state.send_modify(|state| state.apply(notification)),

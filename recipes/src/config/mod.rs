@@ -5,6 +5,7 @@ mod values;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::freshness::Freshness;
 use crate::retry::Backoff;
-use crate::task::Task;
+use crate::task::{Task, panic_message};
 use crate::{Cache, Error, Snapshot};
 use last_good::LastGood;
 
@@ -39,6 +40,8 @@ pub struct Config<T> {
 
 struct State<T> {
     value: Arc<T>,
+    /// The raw form of `value`.
+    texts: Texts,
     revision: i64,
     /// Number of values applied after the initial one. Revisions cannot serve, because they repeat after a cluster reset.
     generation: u64,
@@ -96,7 +99,7 @@ impl<T> Clone for Config<T> {
 
 impl<T> ConfigBuilder<T> {
     /// Sets a validator. A configuration for which it returns an error is rejected, and the error is logged and reported by
-    /// [`Config::fault`].
+    /// [`Config::fault`]. Once the configuration is open, a panic counts as an error.
     pub fn check<E: fmt::Display>(
         mut self,
         check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
@@ -125,7 +128,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     pub async fn open(self) -> Result<Config<T>, Error> {
         let Self { client, source } = self;
         let cache = Cache::open(&client, &source.prefix).await;
-        let (texts, mut state) = match source.first(cache.as_ref()).await {
+        let mut state = match source.first(cache.as_ref()).await {
             Ok(good) => good,
             Err(fault) => {
                 let good = match &source.last_good {
@@ -145,23 +148,27 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 );
                 let fault = Some(fault);
                 let value = Arc::new(value);
-                (
+                State {
+                    value,
                     texts,
-                    State {
-                        value,
-                        revision,
-                        generation: 0,
-                        fault,
-                        freshness: None,
-                    },
-                )
+                    revision,
+                    generation: 0,
+                    fault,
+                    freshness: None,
+                }
             }
         };
         let seen = state.generation;
         let cache = cache.ok();
         state.freshness = cache.as_ref().map(|cache| cache.freshness().clone());
         let (sender, state) = watch::channel(state);
-        let task = Task::spawn(source.follow(client, cache, texts, sender));
+        let source = Arc::new(source);
+        let follow = move || {
+            source
+                .clone()
+                .follow(client.clone(), cache.clone(), sender.clone())
+        };
+        let task = Task::supervise("configuration", follow(), follow);
         Ok(Config {
             state,
             seen,
@@ -246,6 +253,16 @@ impl<T: DeserializeOwned> Source<T> {
         Ok(value)
     }
 
+    /// Like [`value`](Self::value), but a panic rejects the configuration, because a restart would only repeat the panic.
+    fn value_or_fault(&self, texts: &Texts) -> Result<T, Error> {
+        catch_unwind(AssertUnwindSafe(|| self.value(texts))).unwrap_or_else(|panic| {
+            let (prefix, why) = (&self.prefix, panic_message(&*panic));
+            Err(Error::Config(format!(
+                "{prefix}: validation panicked: {why}"
+            )))
+        })
+    }
+
     fn texts(&self, snapshot: Snapshot) -> Result<Texts, Error> {
         let pairs = snapshot
             .pairs
@@ -260,26 +277,21 @@ impl<T: DeserializeOwned> Source<T> {
         pairs.collect()
     }
 
-    async fn first(
-        &self,
-        cache: Result<&Cache, &baton_client::Error>,
-    ) -> Result<(Texts, State<T>), Error> {
+    async fn first(&self, cache: Result<&Cache, &baton_client::Error>) -> Result<State<T>, Error> {
         let snapshot = cache.map_err(Clone::clone)?.snapshot();
         let revision = snapshot.revision;
         let texts = self.texts(snapshot)?;
         let value = Arc::new(self.value(&texts)?);
         self.save_last_good(revision, &texts).await;
         let fault = None;
-        Ok((
+        Ok(State {
+            value,
             texts,
-            State {
-                value,
-                revision,
-                generation: 0,
-                fault,
-                freshness: None,
-            },
-        ))
+            revision,
+            generation: 0,
+            fault,
+            freshness: None,
+        })
     }
 
     async fn save_last_good(&self, revision: i64, texts: &Texts) {
@@ -289,10 +301,9 @@ impl<T: DeserializeOwned> Source<T> {
     }
 
     async fn follow(
-        self,
+        self: Arc<Self>,
         client: Client,
         cache: Option<Cache>,
-        mut used: Texts,
         state: watch::Sender<State<T>>,
     ) {
         let mut backoff = Backoff::new();
@@ -312,13 +323,13 @@ impl<T: DeserializeOwned> Source<T> {
             let snapshot = cache.snapshot();
             let revision = snapshot.revision;
             let texts = match self.texts(snapshot) {
-                Ok(texts) if texts == used => {
+                Ok(texts) if texts == state.borrow().texts => {
                     state.send_modify(|state| state.fault = None);
                     continue;
                 }
                 texts => texts,
             };
-            let new = texts.and_then(|texts| Ok((self.value(&texts)?, texts)));
+            let new = texts.and_then(|texts| Ok((self.value_or_fault(&texts)?, texts)));
             match new {
                 Ok((value, texts)) => {
                     tracing::info!(
@@ -330,12 +341,12 @@ impl<T: DeserializeOwned> Source<T> {
                     state.send_modify(|state| {
                         // The previous value is dropped outside the lock, because its destructor is the application's code.
                         std::mem::swap(&mut state.value, &mut value);
+                        state.texts.clone_from(&texts);
                         state.revision = revision;
                         state.generation += 1;
                         state.fault = None;
                     });
                     self.save_last_good(revision, &texts).await;
-                    used = texts;
                 }
                 Err(fault) => {
                     tracing::warn!(revision, "keeping the previous configuration: {fault}");

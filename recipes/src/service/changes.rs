@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::instance::Instance;
 use crate::freshness::Freshness;
-use crate::{Changes, Error, KeyChange, directory};
+use crate::{Cache, Changes, Error, KeyChange, directory};
 
 /// The change to one instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,11 +29,22 @@ pub struct InstanceChanges {
 
 impl InstanceChanges {
     pub(super) async fn open(client: &Client, name: &str) -> Result<Self, Error> {
-        Ok(Self {
-            prefix: discovery::prefix(name),
-            changes: directory::watch(client, name).await?.changes(),
+        let cache = directory::watch(client, name).await?;
+        Ok(Self::of(discovery::prefix(name), &cache))
+    }
+
+    fn of(prefix: String, cache: &Cache) -> Self {
+        Self {
+            prefix,
+            changes: cache.changes(),
             is_new: true,
-        })
+        }
+    }
+
+    /// Returns a function that subscribes again, starting with all current instances.
+    pub(super) fn resubscriber(&self) -> impl Fn() -> Self + Send + use<> {
+        let (prefix, cache) = (self.prefix.clone(), self.changes.cache().clone());
+        move || Self::of(prefix.clone(), &cache)
     }
 
     /// Returns the changes since the last call. The first call returns all current instances immediately, even if there are none;

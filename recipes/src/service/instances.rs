@@ -55,12 +55,10 @@ impl Instances {
         view.apply(changes.next().await);
         let (sender, view) = watch::channel(view);
         let freshness = changes.freshness().clone();
-        let task = Task::spawn(async move {
-            loop {
-                let changes = changes.next().await;
-                sender.send_modify(|view| view.apply(changes));
-                tokio::time::sleep(discovery::UPDATE_INTERVAL).await;
-            }
+        let resubscribe = changes.resubscriber();
+        let first = update(sender.clone(), changes, false);
+        let task = Task::supervise("service instances", first, move || {
+            update(sender.clone(), resubscribe(), true)
         });
         Self {
             view,
@@ -97,6 +95,20 @@ impl Instances {
             // The sender is dropped only if the runtime is shutting down.
             std::future::pending::<()>().await;
         }
+    }
+}
+
+/// Applies `changes` to `view`. With `rebuild`, the first batch replaces the view, because a panic may have lost changes.
+async fn update(view: watch::Sender<View>, mut changes: InstanceChanges, mut rebuild: bool) {
+    loop {
+        let changes = changes.next().await;
+        view.send_modify(|view| {
+            if std::mem::take(&mut rebuild) {
+                *view = View::default();
+            }
+            view.apply(changes);
+        });
+        tokio::time::sleep(discovery::UPDATE_INTERVAL).await;
     }
 }
 

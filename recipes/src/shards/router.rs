@@ -49,9 +49,20 @@ impl ShardGroup {
         routes.apply(snapshot);
         let (sender, routes) = watch::channel(routes);
         let freshness = Freshness::default();
-        let mut reporter = reporter(self, &freshness);
-        reporter.loaded();
-        let task = Task::spawn(follow(self.clone(), sender, changes, reporter));
+        let mut first = reporter(self, &freshness);
+        first.loaded();
+        let first = follow(self.clone(), sender.clone(), Some(changes), first);
+        let task = Task::supervise("shard router", first, {
+            let (group, freshness) = (self.clone(), freshness.clone());
+            move || {
+                follow(
+                    group.clone(),
+                    sender.clone(),
+                    None,
+                    reporter(&group, &freshness),
+                )
+            }
+        });
         Ok(ShardRouter {
             routes,
             freshness,
@@ -140,9 +151,13 @@ fn reporter(group: &ShardGroup, freshness: &Freshness) -> Reporter {
 async fn follow(
     group: ShardGroup,
     routes: watch::Sender<Routes>,
-    mut stream: Streaming<ShardOwnerChanges>,
+    stream: Option<Streaming<ShardOwnerChanges>>,
     mut reporter: Reporter,
 ) {
+    let mut stream = match stream {
+        Some(stream) => stream,
+        None => reload(&group, &routes, &mut reporter).await,
+    };
     loop {
         let cause = match timeout(IDLE_TIMEOUT, stream.message()).await {
             Ok(Ok(Some(changes))) => {

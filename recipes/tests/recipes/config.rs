@@ -7,7 +7,7 @@ use std::path::Path;
 use baton_client::{Client, Options, Put, Txn};
 use baton_recipes::{Config, ConfigBuilder, Error};
 
-use crate::support::{Server, on_both};
+use crate::support::{Server, on_both, wait_for_warning};
 
 type Limits = BTreeMap<String, u32>;
 
@@ -40,6 +40,19 @@ on_both! {
         put(&server, &[("high", "7")]).await;
         assert_eq!(*config.changed().await, Limits::from([("low".into(), 5), ("high".into(), 7)]));
         assert!(config.fault().is_none());
+    }
+
+    async fn a_validator_that_panics_does_not_stop_later_updates(server: Server) {
+        put(&server, &[("high", "1")]).await;
+        let config = Config::<Limits>::builder(&server.client, "config/").check(|limits| {
+            assert!(limits["high"] != 2, "high is two");
+            Ok::<_, String>(())
+        });
+        let mut config = config.open().await.unwrap();
+        put(&server, &[("high", "2")]).await;
+        wait_for_warning("config/: validation panicked: high is two").await;
+        put(&server, &[("high", "3")]).await;
+        assert_eq!(config.changed().await["high"], 3);
     }
 
     async fn a_program_starts_with_the_last_good_configuration(server: Server) {
