@@ -12,10 +12,11 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tonic::body::Body;
 
 use crate::address::{Address, Target};
+use crate::peers::{FailedPeers, Peer};
 use crate::preface::PrefaceStream;
 use crate::{Error, Options, platform, tls};
 
@@ -84,35 +85,45 @@ impl Dialer {
     ///
     /// # Errors
     /// A human-readable description of the failure.
-    pub(crate) async fn open(&self, address: Arc<Address>) -> Result<Connection, String> {
+    pub(crate) async fn open(
+        &self,
+        address: Arc<Address>,
+        failed: &FailedPeers,
+    ) -> Result<Connection, String> {
         let limit = self.options.connect_timeout;
-        match tokio::time::timeout(limit, self.dial(&address)).await {
-            Ok(Ok(send)) => Ok(Connection { send, address }),
+        match tokio::time::timeout(limit, self.dial(&address, failed)).await {
+            Ok(Ok((send, peer))) => Ok(Connection {
+                send,
+                address,
+                peer,
+            }),
             Ok(Err(error)) => Err(format!("{address}: {error}")),
             Err(_) => Err(format!("{address}: connection timed out after {limit:?}")),
         }
     }
 
-    async fn dial(&self, address: &Address) -> Opened {
+    async fn dial(
+        &self,
+        address: &Address,
+        failed: &FailedPeers,
+    ) -> Result<(SendRequest<Body>, Option<Peer>), String> {
         if let Some(connector) = &self.connector {
-            return connector(address).await;
+            return Ok((connector(address).await?, None));
         }
         match &address.target {
             Target::Tcp { host, port } => {
-                let stream = TcpStream::connect((host.as_str(), *port))
+                let (stream, peer) = connect_tcp(host, *port, failed)
                     .await
                     .map_err(|error| error.to_string())?;
-                // Disable Nagle's algorithm: requests are small and latency-sensitive.
-                stream
-                    .set_nodelay(true)
-                    .map_err(|error| error.to_string())?;
-                self.secure(stream, address).await
+                let send = self.secure(stream, address).await?;
+                failed.remove(peer);
+                Ok((send, Some(peer)))
             }
             Target::Unix(path) => {
                 let stream = platform::connect_unix(path)
                     .await
                     .map_err(|error| error.to_string())?;
-                self.secure(stream, address).await
+                Ok((self.secure(stream, address).await?, None))
             }
         }
     }
@@ -136,6 +147,25 @@ impl Dialer {
             .map_err(|error| tls::explain(&error))?;
         handshake(&self.options, stream).await
     }
+}
+
+/// Resolves `host` and connects to the first address that accepts. Each address counts as failed from the start of its attempt,
+/// so that an attempt that hangs and is canceled leaves it marked.
+async fn connect_tcp(host: &str, port: u16, failed: &FailedPeers) -> io::Result<(TcpStream, Peer)> {
+    let resolved = lookup_host((host, port)).await?.collect();
+    let mut last = io::Error::other("could not resolve to any address");
+    for peer in failed.order(resolved) {
+        failed.insert(peer);
+        match TcpStream::connect(peer.address).await {
+            Ok(stream) => {
+                // Disable Nagle's algorithm: requests are small and latency-sensitive.
+                stream.set_nodelay(true)?;
+                return Ok((stream, peer));
+            }
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
 }
 
 async fn handshake(
@@ -171,6 +201,8 @@ async fn handshake(
 pub(crate) struct Connection {
     send: SendRequest<Body>,
     address: Arc<Address>,
+    /// `None` for a Unix socket or a user-supplied transport.
+    pub(crate) peer: Option<Peer>,
 }
 
 impl Connection {

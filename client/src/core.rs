@@ -76,10 +76,12 @@ impl Core {
                 return Err(self.timeout_error(started, unknown_outcome));
             };
             let (endpoint, via) = connected?;
-            let token = via.token.clone();
+            let (token, peer) = (via.token.clone(), via.connection.peer);
+            let has_alternative =
+                || self.endpoints.count() > 1 || peer.is_some_and(|peer| peer.has_alternative);
             let attempt_deadline = match policy.effect {
-                // Limit this attempt, because another endpoint may respond sooner.
-                Effect::Read if self.endpoints.count() > 1 && policy.limit.is_some() => {
+                // Limit this attempt, because another member may respond sooner.
+                Effect::Read if has_alternative() && policy.limit.is_some() => {
                     let until = Instant::now() + read_timeout;
                     read_timeout = self.next_attempt_timeout(read_timeout);
                     Some(deadline.map_or(until, |deadline| deadline.min(until)))
@@ -96,7 +98,7 @@ impl Core {
                 Some(Err(status)) => status,
                 None => {
                     let why = format!("{}: request timed out", endpoint.address);
-                    endpoint.timed_out(why.clone());
+                    endpoint.timed_out(peer, why.clone());
                     match policy.effect {
                         Effect::Read => continue,
                         Effect::Idempotent | Effect::Change => {
@@ -145,10 +147,10 @@ impl Core {
                     if failure == Failure::Unknown && policy.effect == Effect::Idempotent {
                         unknown_outcome = Some(text());
                     }
-                    endpoint.failed(text());
+                    endpoint.failed(peer, text());
                 }
                 Next::GiveUp => {
-                    endpoint.failed(text());
+                    endpoint.failed(peer, text());
                     return Err(Error::Unknown { reason: text() });
                 }
             }
@@ -178,7 +180,7 @@ impl Core {
             let connection = match self.connection(&endpoint).await {
                 Ok(connection) => connection,
                 Err(why) => {
-                    endpoint.failed(why);
+                    endpoint.failed(None, why);
                     continue;
                 }
             };
@@ -198,7 +200,7 @@ impl Core {
                     if sent.elapsed() >= login_timeout {
                         login_timeout = self.next_attempt_timeout(login_timeout);
                     }
-                    endpoint.failed(format!("{}: {why}", endpoint.address));
+                    endpoint.failed(connection.peer, format!("{}: {why}", endpoint.address));
                 }
             }
         }

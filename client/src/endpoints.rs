@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::address::Address;
 use crate::connection::{Connection, Dialer};
+use crate::peers::{FailedPeers, Peer};
 use crate::simulation::chance;
 
 /// Initial backoff after a failure. It doubles with each consecutive failure.
@@ -26,6 +27,7 @@ type Opening = Shared<BoxFuture<'static, Result<Connection, String>>>;
 pub(crate) struct Endpoint {
     pub(crate) address: Arc<Address>,
     dialer: Arc<Dialer>,
+    failed_peers: Arc<FailedPeers>,
     state: Mutex<State>,
     /// Signaled whenever a request to this endpoint times out.
     silent: watch::Sender<()>,
@@ -46,6 +48,7 @@ impl Endpoint {
         Arc::new(Self {
             address: Arc::new(address),
             dialer,
+            failed_peers: Arc::default(),
             state: Mutex::default(),
             silent: watch::Sender::new(()),
         })
@@ -81,16 +84,21 @@ impl Endpoint {
     fn open(&self) -> Opening {
         let address = self.address.clone();
         let dialer = self.dialer.clone();
+        let failed = self.failed_peers.clone();
         // Spawned so that the attempt continues if its callers are canceled.
-        let opening = tokio::spawn(async move { dialer.open(address).await });
+        let opening = tokio::spawn(async move { dialer.open(address, &failed).await });
         opening
             .map(|opened| opened.unwrap_or_else(|error| Err(error.to_string())))
             .boxed()
             .shared()
     }
 
-    /// Records a failure and starts a backoff, during which the endpoint is skipped.
-    pub(crate) fn failed(&self, why: String) {
+    /// Records a failure and starts a backoff, during which the endpoint is skipped. `peer` is the address of the failed
+    /// attempt's connection. If the name has another address, later requests fail over to it.
+    pub(crate) fn failed(&self, peer: Option<Peer>, why: String) {
+        if peer.is_some_and(|peer| peer.has_alternative) {
+            self.abandon(peer);
+        }
         let mut state = self.state.lock();
         let now = Instant::now();
         state.last_failure = Some(why);
@@ -104,13 +112,24 @@ impl Endpoint {
 
     /// Records a timeout as a failure, and tells idle streams, which would not notice, to fail over. Only the connection may be
     /// dead, so later requests use a new one. In-flight requests can still complete on the old connection.
-    pub(crate) fn timed_out(&self, why: String) {
-        self.failed(why);
-        let mut state = self.state.lock();
-        let is_open = |opening: &mut Opening| opening.peek().is_some();
-        drop(state.opening.take_if(is_open));
-        drop(state);
+    pub(crate) fn timed_out(&self, peer: Option<Peer>, why: String) {
+        self.failed(None, why);
+        self.abandon(peer);
         self.silent.send_replace(());
+    }
+
+    /// Marks `peer` as failed and stops using the connection to it. A late failure leaves a connection to another address alone.
+    fn abandon(&self, peer: Option<Peer>) {
+        if let Some(peer) = peer {
+            self.failed_peers.insert(peer);
+        }
+        let address = |peer: Option<Peer>| peer.map(|peer| peer.address);
+        let is_affected = |opening: &mut Opening| match opening.peek() {
+            None => false,
+            Some(Ok(connection)) => address(connection.peer) == address(peer),
+            Some(Err(_)) => true,
+        };
+        drop(self.state.lock().opening.take_if(is_affected));
     }
 
     /// Subscribes to this endpoint's future timeouts.
@@ -244,7 +263,7 @@ impl Endpoints {
     pub(crate) fn failed(&self, text: &str, why: String) {
         let list = self.list.read();
         if let Some(endpoint) = list.iter().find(|endpoint| endpoint.address.text == text) {
-            endpoint.failed(why);
+            endpoint.failed(None, why);
         }
     }
 

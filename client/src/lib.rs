@@ -102,6 +102,7 @@ mod namespace;
 mod notification;
 mod options;
 mod parts;
+mod peers;
 #[doc(hidden)]
 pub mod platform;
 mod preface;

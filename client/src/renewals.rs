@@ -76,7 +76,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                 continue;
             }
         };
-        let token = via.token.clone();
+        let (token, peer) = (via.token.clone(), via.connection.peer);
         let (requests, receiver) = mpsc::unbounded_channel();
         for pending in &mut pending {
             pending.sent = BootInstant::now();
@@ -123,10 +123,13 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
         match end {
             StreamEnd::TimedOut => {
                 let limit = core.options.attempt_timeout;
-                endpoint.timed_out(format!(
-                    "{}: lease renewal timed out after {limit:?}",
-                    endpoint.address
-                ));
+                endpoint.timed_out(
+                    peer,
+                    format!(
+                        "{}: lease renewal timed out after {limit:?}",
+                        endpoint.address
+                    ),
+                );
             }
             StreamEnd::Failed(status) => match retry::classify(&status) {
                 // Responses arrive in request order, so the rejection belongs to the oldest pending renewal.
@@ -148,7 +151,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                     }
                 }
                 Failure::NotDone | Failure::Unknown | Failure::Failed => {
-                    endpoint.failed(format!("{}: {}", endpoint.address, status.message()));
+                    endpoint.failed(peer, format!("{}: {}", endpoint.address, status.message()));
                 }
             },
         }

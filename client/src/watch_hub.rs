@@ -429,7 +429,7 @@ impl Hub {
 }
 
 impl Drop for Hub {
-    /// Fails the remaining watchers when the runtime shuts down.
+    /// Fails the remaining watchers when the task panics or the runtime shuts down.
     fn drop(&mut self) {
         self.fail_all(&WatchError::Failed(Error::Unavailable {
             waited: Duration::ZERO,
@@ -486,7 +486,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                 continue;
             }
         };
-        let token = via.token.clone();
+        let (token, peer) = (via.token.clone(), via.connection.peer);
         let (requests, receiver) = mpsc::unbounded_channel();
         hub.attach(requests, via.clone());
         let opening = async move {
@@ -538,10 +538,13 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
         hub.detach();
         match end {
             StreamEnd::TimedOut(limit) => {
-                endpoint.timed_out(format!(
-                    "{}: watch creation timed out after {limit:?}",
-                    endpoint.address
-                ));
+                endpoint.timed_out(
+                    peer,
+                    format!(
+                        "{}: watch creation timed out after {limit:?}",
+                        endpoint.address
+                    ),
+                );
             }
             StreamEnd::EndpointTimedOut => {}
             StreamEnd::Failed(status) => match retry::classify(&status) {
@@ -549,13 +552,13 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                 Failure::Unauthenticated if core.token.is_wanted() => {
                     core.token.rejected(token.as_ref()).await;
                     // Back off between attempts, in case the server rejects every token.
-                    endpoint.failed(format!("{}: {}", endpoint.address, status.message()));
+                    endpoint.failed(None, format!("{}: {}", endpoint.address, status.message()));
                 }
                 Failure::Unauthenticated => {
                     hub.fail_all(&WatchError::Failed(Refusal::of(&status).into()));
                 }
                 Failure::NotDone | Failure::Unknown | Failure::Failed => {
-                    endpoint.failed(format!("{}: {}", endpoint.address, status.message()));
+                    endpoint.failed(peer, format!("{}: {}", endpoint.address, status.message()));
                 }
             },
         }
