@@ -14,6 +14,7 @@ import baton.Worker;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -48,7 +49,7 @@ class NestingTest {
             try (Client third = server.clientBuilder().build()) {
                 Hold inner = third.lock("dependent").acquire();
                 outer.forceRelease();
-                inner.whenLost().join();
+                inner.whenLost().orTimeout(1, TimeUnit.MINUTES).join();
             }
         }));
         assertTrue(independent.isHeld());
