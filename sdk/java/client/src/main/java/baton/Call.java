@@ -1,11 +1,11 @@
 package baton;
 
 import java.util.UUID;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 import java.util.function.Predicate;
 
-/** One request with all of its attempts. Only {@link #cancel} and {@link #breakOff} may be called by other threads. */
+/** One request with all of its attempts. Other threads may only cancel it, break it off or wake it. */
 final class Call {
     /** Decides which connections a call may use. */
     enum Lane {
@@ -48,7 +48,7 @@ final class Call {
     /** Number of messages that a stream has delivered. */
     long messages;
 
-    private final CountDownLatch cancelled = new CountDownLatch(1);
+    private volatile boolean cancelled;
     private Connection connection;
     private boolean brokenOff;
 
@@ -83,14 +83,15 @@ final class Call {
 
     /** Ends the call as if its deadline had passed. */
     synchronized void cancel() {
-        cancelled.countDown();
+        cancelled = true;
+        wake();
         if (connection != null) {
             connection.close();
         }
     }
 
     boolean isCancelled() {
-        return cancelled.getCount() == 0;
+        return cancelled;
     }
 
     /** Ends the current attempt of a stream or a long poll, if it uses {@code endpoint}. */
@@ -124,6 +125,18 @@ final class Call {
 
     /** Sleeps, but not beyond the deadline or a cancellation. */
     void pause(long nanos) throws InterruptedException {
-        cancelled.await(Math.min(nanos, Clock.until(deadline)), TimeUnit.NANOSECONDS);
+        pause(nanos, () -> false);
+    }
+
+    /** Like {@link #pause(long)}, but also ends once {@code done} holds. Call {@link #wake} when that may be so. */
+    synchronized void pause(long nanos, BooleanSupplier done) throws InterruptedException {
+        long end = Math.min(Clock.after(nanos), deadline);
+        while (!cancelled && !done.getAsBoolean() && Clock.until(end) > 0) {
+            TimeUnit.NANOSECONDS.timedWait(this, Clock.until(end));
+        }
+    }
+
+    synchronized void wake() {
+        notifyAll();
     }
 }

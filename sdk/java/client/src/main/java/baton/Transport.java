@@ -21,6 +21,11 @@ final class Transport {
     private static final long BACKOFF_MIN = Clock.millis(25);
     private static final long BACKOFF_MAX = Clock.millis(400);
     private static final int PATIENCE_MAX = 8;
+    /**
+     * How long the session's stream waits for a renewal after a failover. If all clients of a failed member reopened
+     * their streams at once, the TLS handshakes would make their renewals time out.
+     */
+    private static final long WATCH_DEFERRAL = Clock.millis(3000);
 
     private final Settings settings;
     private final Http http;
@@ -28,6 +33,8 @@ final class Transport {
     private final java.util.concurrent.Semaphore slots = new java.util.concurrent.Semaphore(Http.POOL_SIZE, true);
     /** Selects the current endpoint. Calls that fail together advance it only once. */
     private final AtomicLong failovers = new AtomicLong();
+    /** The highest value of {@link #failovers} at which an endpoint has served a call. */
+    private final AtomicLong lastServed = new AtomicLong(-1);
 
     private final Map<Endpoint, String> lastFailures = new ConcurrentHashMap<>();
     private final Set<Call> running = ConcurrentHashMap.newKeySet();
@@ -62,6 +69,9 @@ final class Transport {
             Retries retries = new Retries(call);
             while (true) {
                 checkOpen();
+                if (call.path.equals("/v1/session/watch")) {
+                    call.pause(WATCH_DEFERRAL, () -> lastServed.get() == failovers.get());
+                }
                 if (Thread.interrupted()) {
                     throw new InterruptedException();
                 } else if (call.isCancelled() || Clock.until(call.deadline) <= 0) {
@@ -111,6 +121,13 @@ final class Transport {
                 .collect(Collectors.joining("; "));
     }
 
+    private void noteServed(Endpoint endpoint, long position) {
+        lastFailures.remove(endpoint);
+        if (lastServed.getAndAccumulate(position, Math::max) < position) {
+            running.forEach(Call::wake);
+        }
+    }
+
     void checkOpen() {
         if (closed) {
             throw new ClosedException("the client is closed");
@@ -153,7 +170,7 @@ final class Transport {
             try {
                 token = login.token(call.path, call.deadline, request -> attemptLogin(request, endpoint, patience));
                 Json response = http.attempt(call, endpoint, token, patience);
-                lastFailures.remove(endpoint);
+                noteServed(endpoint, position);
                 return response;
             } catch (IOException e) {
                 if (call.wasAborted()) {
@@ -236,7 +253,7 @@ final class Transport {
         }
 
         private void leave(long position, Endpoint endpoint) {
-            if (size > 1 && failovers.compareAndSet(position, position + 1)) {
+            if (failovers.compareAndSet(position, position + 1) && size > 1) {
                 Threads.LOG.log(Level.DEBUG, () -> "leaving " + endpoint + ": " + lastFailures.get(endpoint));
                 running.forEach(other -> other.breakOff(endpoint));
             }

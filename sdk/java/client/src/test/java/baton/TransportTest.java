@@ -13,7 +13,9 @@ import java.net.Socket;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
@@ -148,6 +150,29 @@ class TransportTest {
             Thread.currentThread().interrupt();
             assertEquals(7, client.counter("c").get());
             assertTrue(Thread.interrupted());
+        }
+    }
+
+    @Test
+    void afterAFailoverTheSessionsStreamFollowsARenewal() throws Exception {
+        String session = response(200, "{'session':'1','ttl_ms':3000,'safe_ms':60000,'state':'HELD'}");
+        BlockingQueue<String> paths = new LinkedBlockingQueue<>();
+        CountDownLatch held = new CountDownLatch(1);
+        try (MockServer first = new MockServer(request -> {
+                    if (!request.path().endsWith("watch")) {
+                        return session;
+                    }
+                    Threads.uninterruptibly(() -> held.await(1, TimeUnit.MINUTES));
+                    return error("UNAVAILABLE");
+                });
+                MockServer second = new MockServer(request -> {
+                    paths.add(request.path());
+                    return request.path().endsWith("watch") ? MockServer.stream("{}") : session;
+                });
+                Client client = clientOf(first, second).build()) {
+            client.lock("a").acquire();
+            held.countDown();
+            assertEquals(List.of("/v1/session/renew", "/v1/session/watch"), List.of(paths.take(), paths.take()));
         }
     }
 
