@@ -3,6 +3,7 @@ package baton;
 import java.util.UUID;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 
 /** One request with all of its attempts. Other threads may only cancel it, break it off or wake it. */
@@ -36,6 +37,8 @@ final class Call {
 
     /** Set for a stream. Receives each message, and returns whether to read more. */
     Predicate<Json> onMessage;
+    /** Receives the cause when an attempt fails or is broken off, before any retry. */
+    Consumer<String> onBreak = cause -> {};
     /** Longest silence of a healthy stream, in nanoseconds. */
     long maxSilence;
     /** Replaces {@link #deadline} once a stream has delivered a message. */

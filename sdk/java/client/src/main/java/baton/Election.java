@@ -44,7 +44,7 @@ public final class Election {
                 .map(Election::leaderOf);
     }
 
-    /** Follows the leader. The watch never goes back to an earlier term, but may skip terms. */
+    /** Follows the leader. The watch may skip terms, and goes back only after a cluster reset or restore. */
     public Watch<Optional<Leader>> observe(Consumer<Optional<Leader>> listener) {
         return new Watch<>(
                 context,

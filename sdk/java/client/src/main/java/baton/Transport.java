@@ -174,8 +174,11 @@ final class Transport {
                 return response;
             } catch (IOException e) {
                 if (call.wasAborted()) {
+                    call.onBreak.accept("the client has closed its connection to " + endpoint);
                     return null;
                 }
+                String failure = e.getClass().getSimpleName() + ": " + e.getMessage();
+                call.onBreak.accept(endpoint + ": " + failure);
                 boolean timedOut = e instanceof SocketTimeoutException;
                 if (timedOut && call.messages > messages && Clock.until(call.deadline) <= 0) {
                     // The caller's timeout has ended a healthy stream.
@@ -184,10 +187,11 @@ final class Transport {
                 timeouts += timedOut ? 1 : 0;
                 // An attempt that the call's deadline has cut short says less than an earlier failure.
                 if (!timedOut || Clock.until(call.deadline) > 0 || failures < size) {
-                    lastFailures.put(endpoint, e.getClass().getSimpleName() + ": " + e.getMessage());
+                    lastFailures.put(endpoint, failure);
                 }
                 failOver = true;
             } catch (BatonException e) {
+                call.onBreak.accept(e.getMessage());
                 failOver = classify(e, endpoint, token);
                 reason = e.reason();
                 lastFailures.put(endpoint, e.getMessage());
@@ -204,10 +208,14 @@ final class Transport {
                 leave(position, endpoint);
             }
             if (!failOver || ++failures % size == 0) {
-                long backoff = Math.min(BACKOFF_MAX, BACKOFF_MIN << Math.min(pauses++, 10));
-                call.pause(ThreadLocalRandom.current().nextLong(backoff / 2, backoff));
+                backOff();
             }
             return null;
+        }
+
+        private void backOff() throws InterruptedException {
+            long backoff = Math.min(BACKOFF_MAX, BACKOFF_MIN << Math.min(pauses++, 10));
+            call.pause(ThreadLocalRandom.current().nextLong(backoff / 2, backoff));
         }
 
         private Json attemptLogin(Call request, Endpoint endpoint, int patience) throws IOException {

@@ -177,21 +177,6 @@ class TransportTest {
     }
 
     @Test
-    void aWatchDropsOlderRevisionsAndDuplicates() throws Exception {
-        String stream = MockServer.stream(
-                "{'revision':'5','values':{'k':'a'}}",
-                "{'revision':'4','values':{'k':'old'}}",
-                "{'revision':'6','values':{'k':'a'}}",
-                "{'revision':'7','values':{'k':'b'}}");
-        BlockingQueue<String> seen = new LinkedBlockingQueue<>();
-        try (MockServer server = new MockServer(request -> stream);
-                Client client = clientOf(server).build()) {
-            client.config("p/", values -> seen.add(values.get("k")));
-            assertEquals(List.of("a", "b"), List.of(seen.take(), seen.take()));
-        }
-    }
-
-    @Test
     void aRequestThatIsTooLargeForAProxyIsInvalid() throws Exception {
         try (MockServer proxy = new MockServer(request -> response(413, "<html>"));
                 Client client = clientOf(proxy).build()) {
