@@ -1,5 +1,6 @@
 package baton;
 
+import java.net.InetAddress;
 import java.util.UUID;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
@@ -46,6 +47,8 @@ final class Call {
 
     /** When the last attempt was sent. */
     long sentAt;
+    /** The address that the last attempt, or its login, used or was connecting to. Null if there was none. */
+    InetAddress address;
     /** Whether an attempt may have taken effect although it did not succeed. */
     boolean uncertain;
     /** Number of messages that a stream has delivered. */
@@ -120,6 +123,7 @@ final class Call {
 
     synchronized void beginAttempt() {
         brokenOff = false;
+        address = null;
         if (retryBody != null && sentAt != 0) {
             body = Arguments.utf8(retryBody.toString());
             serverWait = 0;

@@ -34,6 +34,8 @@ final class Connection {
     private static final Pattern STATUS_LINE = Pattern.compile("HTTP/1\\.([01]) (\\d{3})( .*)?");
 
     final Endpoint endpoint;
+    /** Null until {@link #connect} is called. */
+    InetAddress address;
 
     private final SocketChannel channel;
     private InputStream in;
@@ -57,12 +59,12 @@ final class Connection {
         return out != null;
     }
 
-    /** Connects to one of the host's addresses, with TLS unless {@code tls} is null. The index wraps around. */
-    void connect(int addressIndex, SSLContext tls) throws IOException {
-        InetAddress[] addresses = InetAddress.getAllByName(endpoint.host());
+    /** Connects to one of the host's addresses, with TLS unless {@code tls} is null. TLS verifies the host's name. */
+    void connect(InetAddress chosen, SSLContext tls) throws IOException {
+        address = chosen;
         Socket socket = channel.socket();
         socket.setTcpNoDelay(true);
-        socket.connect(new InetSocketAddress(addresses[addressIndex % addresses.length], endpoint.port()));
+        socket.connect(new InetSocketAddress(address, endpoint.port()));
         if (tls != null) {
             SSLSocket secure =
                     (SSLSocket) tls.getSocketFactory().createSocket(socket, endpoint.host(), endpoint.port(), true);

@@ -2,13 +2,13 @@ package baton;
 
 import java.io.IOException;
 import java.lang.System.Logger.Level;
+import java.net.InetAddress;
 import java.net.ProtocolException;
 import java.net.SocketTimeoutException;
 import java.util.ArrayDeque;
 import java.util.Deque;
-import java.util.Map;
+import java.util.List;
 import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import javax.net.ssl.SSLContext;
 
@@ -24,8 +24,7 @@ final class Http {
     private final Threads threads;
     private final Deque<Connection> idle = new ArrayDeque<>();
     private final Deque<Connection> idleUrgent = new ArrayDeque<>();
-    /** For a host with several addresses, selects the one to connect to. */
-    private final Map<Endpoint, Integer> addressIndexes = new ConcurrentHashMap<>();
+    private final Addresses addresses = new Addresses();
 
     /** Whether any endpoint has served a call under /v1/. After that, a bare 404 comes from a proxy. */
     private volatile boolean served;
@@ -99,6 +98,7 @@ final class Http {
             throw reused && status == 0 && !call.wasAborted() ? new ClosedByPeer() : e;
         } finally {
             call.attach(null);
+            call.address = connection.address;
             // A watchdog that could not be cancelled is about to close the connection.
             recycle(call, connection, watchdog != null && watchdog.cancel(false));
         }
@@ -113,14 +113,8 @@ final class Http {
     private void connect(Call call, Connection connection, long timeout) throws IOException {
         SSLContext tls = connection.endpoint.tls() ? settings.tls.context() : null;
         Future<?> watchdog = watch(call, connection, timeout);
-        int addressIndex = addressIndexes.getOrDefault(connection.endpoint, 0);
         try {
-            connection.connect(addressIndex, tls);
-        } catch (IOException e) {
-            if (!call.wasAborted()) {
-                addressIndexes.merge(connection.endpoint, addressIndex + 1, Math::max);
-            }
-            throw e;
+            connection.connect(addresses.choose(connection.endpoint), tls);
         } finally {
             watchdog.cancel(false);
         }
@@ -207,6 +201,17 @@ final class Http {
             idleOf(call).addFirst(connection);
         } else {
             connection.close();
+        }
+    }
+
+    /** Makes the next attempts prefer the endpoint's other addresses. */
+    synchronized void avoid(Endpoint endpoint, InetAddress address) {
+        addresses.markFailed(endpoint, address);
+        for (Deque<Connection> pool : List.of(idle, idleUrgent)) {
+            List<Connection> failed =
+                    pool.stream().filter(each -> each.address.equals(address)).toList();
+            failed.forEach(Connection::close);
+            pool.removeAll(failed);
         }
     }
 

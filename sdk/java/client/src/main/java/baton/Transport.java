@@ -224,6 +224,7 @@ final class Transport {
                 checkOpen();
                 return http.attempt(request, endpoint, "", patience);
             } finally {
+                call.address = request.address;
                 running.remove(request);
             }
         }
@@ -261,7 +262,10 @@ final class Transport {
         }
 
         private void leave(long position, Endpoint endpoint) {
-            if (failovers.compareAndSet(position, position + 1) && size > 1) {
+            if (call.address != null) {
+                http.avoid(endpoint, call.address);
+            }
+            if (failovers.compareAndSet(position, position + 1)) {
                 Threads.LOG.log(Level.DEBUG, () -> "leaving " + endpoint + ": " + lastFailures.get(endpoint));
                 running.forEach(other -> other.breakOff(endpoint));
             }

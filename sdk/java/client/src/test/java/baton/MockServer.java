@@ -21,7 +21,7 @@ import java.util.stream.Stream;
 final class MockServer implements AutoCloseable {
     final List<Request> requests = new CopyOnWriteArrayList<>();
 
-    private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
+    private final ServerSocket listener;
     private final Function<Request, String> script;
 
     /** The names of the headers are in lower case. */
@@ -29,7 +29,12 @@ final class MockServer implements AutoCloseable {
 
     /** The script returns a raw response, or null to close the connection. */
     MockServer(Function<Request, String> script) throws IOException {
+        this("127.0.0.1", 0, script);
+    }
+
+    MockServer(String host, int port, Function<Request, String> script) throws IOException {
         this.script = script;
+        listener = new ServerSocket(port, 50, InetAddress.getByName(host));
         spawn(() -> {
             while (true) {
                 Socket socket = listener.accept();
@@ -66,7 +71,7 @@ final class MockServer implements AutoCloseable {
     }
 
     String address() {
-        return "127.0.0.1:" + port();
+        return listener.getInetAddress().getHostAddress() + ":" + port();
     }
 
     int port() {

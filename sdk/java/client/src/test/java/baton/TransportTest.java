@@ -13,10 +13,12 @@ import java.net.Socket;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Function;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -193,6 +195,26 @@ class TransportTest {
             // The file src/test/hosts lists this address first.
             refusing.bind(new InetSocketAddress("127.0.0.2", server.port()));
             assertEquals(7, client.counter("c").get());
+        }
+    }
+
+    @Test
+    void aFailoverMovesToTheAddressThatFailedLongestAgo() throws Exception {
+        List<String> tried = new CopyOnWriteArrayList<>();
+        // The first login hangs, and the later failures leave reusable connections.
+        String[] responses = {"", error("UNAVAILABLE"), response(200, "{'token':'t'}"), error("UNAVAILABLE"), SEVEN};
+        Function<String, String> respond = server -> {
+            tried.add(server);
+            return responses[tried.size() - 1];
+        };
+        try (MockServer second = new MockServer(request -> respond.apply("second"));
+                MockServer first = new MockServer("127.0.0.2", second.port(), request -> respond.apply("first"));
+                Client client = clientOf()
+                        .endpoints("members.test:" + first.port())
+                        .user("u", "p")
+                        .build()) {
+            assertEquals(7, client.counter("c").get());
+            assertEquals(List.of("first", "second", "first", "first", "second"), tried);
         }
     }
 }
