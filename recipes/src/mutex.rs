@@ -7,7 +7,7 @@ use baton_client::{Client, Get, Txn};
 use baton_recipes_core::wait_queue::{keys, lock, txn};
 use bytes::Bytes;
 
-use crate::hold::{Hold, Kind, nesting};
+use crate::hold::{Hold, Kind};
 use crate::labels::is_denied;
 use crate::response::revision;
 use crate::{Acquire, Error, Grant, LockStatus, LossReason, Name, Session, SessionId, Token};
@@ -77,12 +77,11 @@ impl Mutex {
         F: Future<Output = T>,
     {
         let guard = self.lock().await?;
-        let mut lost = guard.lost();
-        let result = tokio::select! {
-            biased;
-            reason = &mut lost => return Err(Error::Lost(reason)),
-            result = nesting::inside(self.session.id(), &self.name, body(guard.grant().clone())) => result,
-        };
+        let grant = guard.grant().clone();
+        let _running = grant.begin_work()?;
+        let result = grant
+            .enclose(Some(self.name.clone()), body(grant.clone()))
+            .await?;
         // A body that blocks its thread can finish after the deadline, before the session's task has noticed.
         guard.check_held()?;
         match guard.release().await {

@@ -120,6 +120,7 @@ impl RunOnce {
         T: AsRef<[u8]>,
         E: From<Error>,
     {
+        let _running = turn.begin_work()?;
         let lock = self.lock();
         // Another caller may have completed the task during the wait.
         if let Some(result) = self.result().await? {
@@ -139,11 +140,7 @@ impl RunOnce {
             // Without the history, the current state decides: the task is not done.
             Ok(None) | Err(_) => {}
         }
-        let result = tokio::select! {
-            biased;
-            reason = &mut lost => return Err(Error::Lost(reason).into()),
-            result = work(turn.grant().clone()) => result?,
-        };
+        let result = turn.enclose(None, work(turn.grant().clone())).await??;
         let result = Bytes::copy_from_slice(result.as_ref());
         let session = self.session.shared();
         let key = run_once::result_key(&self.name);

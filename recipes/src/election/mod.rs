@@ -132,8 +132,8 @@ impl Election {
         }
     }
 
-    /// Campaigns, and runs `work` whenever this candidate leads. If the leadership is lost, `work` is dropped at
-    /// whatever point it has reached. After that, and whenever `work` returns `Continue`, the candidate resigns and
+    /// Campaigns, and runs `work` whenever this candidate leads. If the leadership is lost or the session is closed, `work` is
+    /// dropped at whatever point it has reached. After that, and whenever `work` returns `Continue`, the candidate resigns and
     /// joins the end of the queue again. When `work` returns `Break`, the call returns.
     ///
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
@@ -155,11 +155,11 @@ impl Election {
                 Err(Error::Lost(LossReason::Removed)) => continue,
                 campaigned => Arc::new(campaigned?),
             };
-            let mut lost = leadership.lost();
+            let _running = leadership.begin_work()?;
             let done = tokio::select! {
                 biased;
-                _ = &mut lost => ControlFlow::Continue(()),
-                done = work(leadership.clone()) => done,
+                () = self.session.shared().shutdown.closing() => ControlFlow::Continue(()),
+                done = leadership.enclose(None, work(leadership.clone())) => done.unwrap_or(ControlFlow::Continue(())),
             };
             // Release explicitly, because `work` may have leaked a clone of the `Arc`.
             let _ = leadership.hold.release().await;

@@ -53,9 +53,10 @@ impl Election {
         let candidacy = Acquire::<Hold>::new(&self.session, self.name(), kind);
         let candidacy = candidacy.value(&value).await?;
         let lost = candidacy.grant.lost();
+        let in_turn = self.lead_in_turn(value.as_ref(), candidacy.grant.fence());
         let leadership = tokio::select! {
             biased;
-            leadership = self.lead_in_turn(value.as_ref(), candidacy.grant.fence()) => leadership?,
+            leadership = self.session.shared().acquire(true, in_turn) => leadership?,
             reason = lost => return Err(Error::Lost(reason)),
             error = foreign_keys::until_collision(self.session.client(), self.name()) => return Err(error),
         };

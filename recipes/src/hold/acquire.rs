@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 
 use super::attempt::{Attempt, OnEnqueued, Position};
 use super::kind::Kind;
-use super::nesting;
 use super::owner::Hold;
 use super::reservation::Reservation;
 use super::waiter::Entry;
+use crate::session::Enclosing;
 use crate::{Error, LossReason, Name, Session};
 
 /// A request for a lock, permits or a leadership. Await it to get the guard.
@@ -88,14 +88,19 @@ impl<G> Acquire<G> {
         self
     }
 
+    fn is_candidate(&self) -> bool {
+        matches!(self.kind, Kind::Election | Kind::Candidate { .. })
+    }
+
     async fn hold(self) -> Result<Hold, Error> {
         self.kind.check(&self.names)?;
         self.session.shared().check_alive()?;
         let timeout = self.timeout;
         if timeout.is_none() {
-            nesting::check(self.session.id(), &self.names)?;
+            Enclosing::current().check_deadlock(self.session.id(), &self.names)?;
         }
-        let hold = self.wait_for_hold();
+        let (session, is_candidate) = (self.session.clone(), self.is_candidate());
+        let hold = session.shared().acquire(is_candidate, self.wait_for_hold());
         match timeout {
             None => hold.await,
             Some(timeout) => match tokio::time::timeout(timeout, hold).await {
@@ -122,6 +127,7 @@ impl<G> Acquire<G> {
             on_enqueued: self.on_enqueued,
             over: self.over,
             began,
+            enclosing: Enclosing::current(),
         };
         let hold = Hold::start(&self.session, attempt, reservation).await?;
         hold.ok_or(Error::Lost(LossReason::Removed))
@@ -135,8 +141,17 @@ impl<G> Acquire<G> {
     /// Acquires at once if the conditions of `entry` hold, and otherwise returns `None`.
     pub(crate) async fn hold_if(self, entry: Entry) -> Result<Option<Hold>, Error> {
         self.kind.check(&self.names)?;
+        let session = self.session.clone();
+        session.shared().check_alive()?;
+        let is_candidate = self.is_candidate();
+        session
+            .shared()
+            .acquire(is_candidate, self.try_hold(entry))
+            .await
+    }
+
+    async fn try_hold(self, entry: Entry) -> Result<Option<Hold>, Error> {
         let shared = self.session.shared();
-        shared.check_alive()?;
         let Some(reservation) = Reservation::try_take(shared, self.kind, &self.names) else {
             return Ok(None);
         };
@@ -148,6 +163,7 @@ impl<G> Acquire<G> {
             on_enqueued: None,
             over: self.over,
             began: BootInstant::now(),
+            enclosing: Enclosing::current(),
         };
         Hold::start(&self.session, attempt, reservation).await
     }

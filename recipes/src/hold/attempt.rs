@@ -13,7 +13,7 @@ use super::reservation::{Reservation, Turn};
 use super::step::Step;
 use super::waiter::{EnterError, Entry, Progress, Waiter};
 use crate::response::{reads, revision};
-use crate::session::{Shared, label_of};
+use crate::session::{Enclosing, Shared, label_of};
 use crate::{Error, LossReason, Name, Token};
 
 /// A position in a wait queue: the number of waiters and holders ahead at the time of joining.
@@ -31,6 +31,7 @@ pub(super) struct Attempt {
     /// Dropped when the task ends.
     pub(super) over: Option<oneshot::Sender<()>>,
     pub(super) began: BootInstant,
+    pub(super) enclosing: Enclosing,
 }
 
 /// The task's message to the caller when it has acquired.
@@ -121,7 +122,11 @@ impl Attempt {
         let now = BootInstant::now();
         metrics::histogram!("baton_recipes_wait_seconds", "recipe" => kind)
             .record(now.since(self.began).as_secs_f64());
-        serve_hold(&shared, waiter, progress, turns, reply, kind).await;
+        let (_task, token) = (shared.shutdown.hold_task(), progress.token);
+        serve_hold(&shared, &mut waiter, progress, turns, reply, kind).await;
+        if shared.shutdown.must_release(token) && !self.enclosing.includes(shared.id) {
+            waiter.try_remove(token).await;
+        }
         metrics::histogram!("baton_recipes_hold_seconds", "recipe" => kind)
             .record(BootInstant::now().since(now).as_secs_f64());
     }
@@ -130,7 +135,7 @@ impl Attempt {
 /// Serves the holder's commands until the hold ends. `turns` has one turn per key.
 async fn serve_hold(
     shared: &Shared,
-    mut waiter: Waiter,
+    waiter: &mut Waiter,
     mut progress: Progress,
     mut turns: Vec<Turn>,
     mut reply: Reply,
@@ -176,7 +181,7 @@ async fn serve_hold(
                 None => {
                     metrics::counter!("baton_recipes_dropped_releases_total", "recipe" => kind)
                         .increment(1);
-                    let _ = leave(&mut waiter).await;
+                    let _ = leave(waiter).await;
                     return;
                 }
                 Some(Command::Release(released)) => {
@@ -193,7 +198,7 @@ async fn serve_hold(
                         let _ = ended.send(end);
                         continue;
                     }
-                    let _ = leave(&mut waiter).await;
+                    let _ = leave(waiter).await;
                     drop(turns);
                     let _ = ended.send(end);
                     return;

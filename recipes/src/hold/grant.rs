@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::response::revision;
 use crate::retry::Backoff;
+use crate::session::{Enclosing, Running, Work};
 use crate::{Error, Fence, LossReason, Lost, Name, Session, Token};
 
 /// A handle to a hold, for fenced writes and for detecting its loss. Clones may outlive the hold; their calls then return errors.
@@ -117,6 +118,36 @@ impl Grant {
                 result = work => Ok(result),
             }
         })
+    }
+
+    /// Registers work under this hold, which [`Session::close`] waits for.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the session is closing, unless the caller is running work already.
+    pub(crate) fn begin_work(&self) -> Result<Running<'_>, Error> {
+        let work = Work {
+            name: self.inner.names[0].clone(),
+            token: Some(self.token()),
+            grace: Duration::ZERO,
+        };
+        let is_nested = Enclosing::current().includes(self.session().id());
+        self.session().shared().shutdown.register(work, is_nested)
+    }
+
+    /// Runs `body` as work under this hold. Inside, waiting for `lock` is a deadlock.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the hold ends first, which drops `body`.
+    pub(crate) async fn enclose<F: Future>(
+        &self,
+        lock: Option<Name>,
+        body: F,
+    ) -> Result<F::Output, Error> {
+        tokio::select! {
+            biased;
+            reason = self.lost() => Err(Error::Lost(reason)),
+            result = Enclosing::current().enclose(self.session().id(), lock, body) => Ok(result),
+        }
     }
 
     fn client(&self) -> &Client {

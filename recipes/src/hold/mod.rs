@@ -18,7 +18,6 @@ mod attempt;
 pub(crate) mod foreign_keys;
 mod grant;
 mod kind;
-pub(crate) mod nesting;
 mod owner;
 mod reservation;
 mod step;

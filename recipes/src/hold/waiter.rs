@@ -614,6 +614,11 @@ impl Waiter {
         result
     }
 
+    /// Makes one attempt to delete the keys after the session has ended. If it fails, they expire with the lease.
+    pub(super) async fn try_remove(&mut self, token: Token) {
+        let _ = self.shared.client.txn(self.remove_txn(token)).await;
+    }
+
     async fn remove(&mut self, token: Token) -> Result<Removal, Error> {
         let has_unknown_create = self.has_unknown_create;
         let shared = self.shared.clone();

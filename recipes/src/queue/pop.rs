@@ -35,6 +35,13 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
+        self.inner
+            .session()
+            .acquire(false, self.wait_for_jobs(most))
+            .await
+    }
+
+    async fn wait_for_jobs(&self, most: usize) -> Result<Vec<Job>, Error> {
         let limit = most.clamp(1, BATCH_MAX);
         if self.inner.has_job_api().await? {
             let (cancel, cancelled) = oneshot::channel();
@@ -67,6 +74,13 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
+        self.inner
+            .session()
+            .acquire(false, self.claim_available(most))
+            .await
+    }
+
+    async fn claim_available(&self, most: usize) -> Result<Vec<Job>, Error> {
         let limit = most.clamp(1, BATCH_MAX);
         if self.inner.has_job_api().await? {
             let queue = self.clone();

@@ -20,7 +20,11 @@ use super::finish::{Failed, Retry};
 use super::handle::Queue;
 use super::job::Job;
 use super::monitor::WATCH_AFTER;
+use crate::session::{Enclosing, Work};
 use crate::{Error, LossReason};
+
+/// How long closing the session waits beyond a worker's grace period, so that the worker can release its jobs.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
 
 type Observer = Arc<dyn Fn(&Job, &Settled) + Send + Sync>;
 
@@ -142,7 +146,11 @@ impl ActiveJob {
     }
 
     fn phase(&self) -> Phase {
-        *self.phase.borrow()
+        let is_closing = self.claim.queue.inner.session().shutdown.is_closing();
+        match *self.phase.borrow() {
+            Phase::Running if is_closing => Phase::Draining,
+            phase => phase,
+        }
     }
 }
 
@@ -202,7 +210,8 @@ impl Worker {
     /// [stops](ActiveJob::stopped) the remaining ones. Unless such a handler still succeeds, its job is released, which does not
     /// count as an attempt. A job is never released while its handler runs.
     ///
-    /// Dropping the future shuts down in the background, without a grace period.
+    /// [Closing](crate::Session::close) the session also begins a shutdown. Dropping the future shuts down in the background,
+    /// without a grace period.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the concurrency is 0. Otherwise the same as [`Queue::pop`], after a shutdown.
@@ -225,15 +234,18 @@ impl Worker {
         let handler = Arc::new(move |job| {
             handler(job).map(|result| result.map(Into::into).map_err(|error| format!("{error:#}")))
         });
+        let enclosing = Enclosing::current();
         let control = Control(watch::Sender::new(Phase::Running));
         let spawn = |_| {
             let (worker, handler, phase) = (self.clone(), handler.clone(), control.0.subscribe());
-            tokio::spawn(async move { worker.work(&*handler, phase).await }).map(joined)
+            let enclosing = enclosing.clone();
+            tokio::spawn(async move { worker.work(&*handler, phase, enclosing).await }).map(joined)
         };
         let mut tasks: FuturesUnordered<_> = (0..self.concurrency).map(spawn).collect();
         let mut result = tokio::select! {
             biased;
             () = shutdown => Ok(()),
+            error = self.queue.inner.session().interrupted(&enclosing, true) => Err(error),
             Some(failed) = tasks.next() => failed,
         };
         control.0.send_replace(Phase::Draining);
@@ -260,10 +272,18 @@ impl Worker {
         &self,
         handler: &impl Fn(ActiveJob) -> F,
         mut phase: watch::Receiver<Phase>,
+        enclosing: Enclosing,
     ) -> Result<(), Error>
     where
         F: Future<Output = Result<Verdict, String>>,
     {
+        let work = Work {
+            name: self.queue.name().into(),
+            token: None,
+            grace: self.grace.saturating_add(RELEASE_TIME),
+        };
+        let session = self.queue.inner.session();
+        let _running = session.shutdown.register(work, false)?;
         let mut next = None;
         loop {
             let job = match next {
@@ -279,7 +299,8 @@ impl Worker {
             if job.phase() != Phase::Running {
                 return job.report_release().await;
             }
-            let verdict = self.handle(handler, &job).await;
+            let handled = self.handle(handler, &job);
+            let verdict = enclosing.clone().enclose(session.id, None, handled).await;
             let settled;
             (settled, next) = self.settle(&job, verdict).await;
             if let Settled::Error(error) = &settled {

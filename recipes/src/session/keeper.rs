@@ -1,5 +1,6 @@
 //! The keep-alive task of a session: renews the lease, tracks the deadline, and revokes the lease at the end.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,39 @@ use crate::timer::Alarm;
 pub(super) enum Command {
     Close(oneshot::Sender<Result<(), Error>>),
     Detach,
+}
+
+/// How the application has ended a session.
+enum End {
+    /// It was closed, and its running work has ended.
+    Closed,
+    /// It was closed, but work is still running at the close timeout.
+    TimedOut,
+    Detached,
+    /// Its last handle was dropped.
+    Dropped,
+}
+
+/// Waits until the application ends the session, and collects the callers of `close` in `waiting`.
+async fn requested_end(
+    shared: &Shared,
+    commands: &mut mpsc::UnboundedReceiver<Command>,
+    waiting: &mut Vec<oneshot::Sender<Result<(), Error>>>,
+) -> End {
+    let mut drained = pin!(shared.shutdown.drained());
+    loop {
+        tokio::select! {
+            biased;
+            is_drained = &mut drained => return if is_drained { End::Closed } else { End::TimedOut },
+            command = commands.recv() => match command {
+                Some(Command::Close(reply)) => waiting.push(reply),
+                Some(Command::Detach) => return End::Detached,
+                // `close` may have consumed the last handle.
+                None if shared.shutdown.is_closing() => return End::Closed,
+                None => return End::Dropped,
+            },
+        }
+    }
 }
 
 /// Returns the deadline that a renewal establishes. It counts from when the renewal was sent, the earliest time at which the
@@ -50,17 +84,18 @@ impl Keeper {
         let reason = self.renew_until_over(&mut commands, &mut waiting).await;
         // It may have been detached a moment before.
         let result = match self.shared.lose(reason) {
+            LossReason::Closed if self.shared.shutdown.has_timed_out() => {
+                self.shared.shutdown.holds_ended().await;
+                Ok(())
+            }
             LossReason::Closed => self.revoke().await,
             // The lease may still exist. Revoking it spares the waiters its expiry, but would take the safety margin from work
             // that is still stopping. So wait until the application has closed the session or dropped its handles and guards.
             LossReason::DeadlinePassed => {
-                match timeout(self.expired_at().remaining(), commands.recv()).await {
-                    Ok(Some(Command::Close(reply))) => {
-                        waiting.push(reply);
-                        self.revoke().await
-                    }
-                    Ok(None) => self.revoke().await,
-                    Ok(Some(Command::Detach)) | Err(_) => Ok(()),
+                let end = requested_end(&self.shared, &mut commands, &mut waiting);
+                match timeout(self.expired_at().remaining(), end).await {
+                    Ok(End::Closed | End::Dropped) => self.revoke().await,
+                    Ok(End::TimedOut | End::Detached) | Err(_) => Ok(()),
                 }
             }
             _ => Ok(()),
@@ -129,6 +164,7 @@ impl Keeper {
         // Renewals run concurrently, so that a stuck one does not block the next.
         let mut renewals = FuturesUnordered::new();
         let mut next = self.sent.plus(self.interval());
+        let mut end = pin!(requested_end(&shared, commands, waiting));
         loop {
             let is_paused = *overdue.borrow_and_update() > 0;
             let wake = if is_paused {
@@ -138,15 +174,15 @@ impl Keeper {
             };
             tokio::select! {
                 biased;
-                command = commands.recv() => match command {
-                    Some(Command::Close(reply)) => {
-                        waiting.push(reply);
-                        shared.cleaned_up().await;
-                        return LossReason::Closed;
+                end = &mut end => {
+                    match end {
+                        End::Closed => shared.cleaned_up().await,
+                        End::TimedOut => shared.shutdown.abandon(shared.id),
+                        End::Detached => return LossReason::Detached,
+                        End::Dropped => {}
                     }
-                    Some(Command::Detach) => return LossReason::Detached,
-                    None => return LossReason::Closed,
-                },
+                    return LossReason::Closed;
+                }
                 Some(result) = renewals.next() => match result {
                     Ok(Some(renewal)) => {
                         self.extend_deadline(renewal);

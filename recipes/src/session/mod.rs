@@ -2,7 +2,9 @@
 
 mod id;
 mod keeper;
+mod nesting;
 mod shared;
+mod shutdown;
 mod state;
 
 use std::fmt;
@@ -21,10 +23,13 @@ use crate::Error;
 use crate::response::revision;
 use crate::retry::Backoff;
 use keeper::{Command, Keeper, deadline};
+use shutdown::Shutdown;
 
 pub use id::SessionId;
 pub(crate) use keeper::revoke;
+pub(crate) use nesting::Enclosing;
 pub(crate) use shared::{Cleanup, Shared};
+pub(crate) use shutdown::{Running, Work};
 pub(crate) use state::label_of;
 pub use state::{LossReason, Lost, SessionState};
 
@@ -51,6 +56,7 @@ pub struct SessionBuilder {
     ttl: Duration,
     margin: Option<Duration>,
     label: Option<String>,
+    close_timeout: Duration,
 }
 
 impl SessionBuilder {
@@ -70,6 +76,13 @@ impl SessionBuilder {
     /// Sets a description of this process, which is visible to anyone who inspects a wait queue.
     pub fn label(mut self, label: impl Into<String>) -> Self {
         self.label = Some(label.into());
+        self
+    }
+
+    /// Sets how long [`Session::close`] waits for running work (default 30 s). A job worker's longer
+    /// [grace period](crate::Worker::grace) extends the wait.
+    pub fn close_timeout(mut self, timeout: Duration) -> Self {
+        self.close_timeout = timeout;
         self
     }
 
@@ -162,6 +175,7 @@ impl SessionBuilder {
             marker_lock: tokio::sync::Mutex::default(),
             runtime: tokio::runtime::Handle::current(),
             turns: Lock::default(),
+            shutdown: Shutdown::new(self.close_timeout),
         });
         let (commands, receiver) = mpsc::unbounded_channel();
         let keeper = Keeper {
@@ -220,6 +234,7 @@ impl Session {
             ttl: Duration::from_millis(DEFAULT_TTL_MS.into()),
             margin: None,
             label: None,
+            close_timeout: Duration::from_secs(30),
         }
     }
 
@@ -283,9 +298,18 @@ impl Session {
         }
     }
 
-    /// Ends the session. Its holds are lost at once in this process, and the lease is revoked. Returns when the server has
+    /// Ends the session gracefully. Candidates and workers stop, and acquisitions fail with [`LossReason::Closed`] unless they are
+    /// nested in running work: a `run` block, a leader callback, or a job or shard handler. The lease is renewed until that work
+    /// has ended. Guards do not delay the shutdown.
+    ///
+    /// The remaining holds are then lost in this process, and the lease is revoked. Returns when the server has
     /// confirmed the revocation, retrying for as long as the lease can last. [Jobs](crate::Job) that have just been dropped get up
     /// to 2 s to be released first, so that they are not charged an attempt.
+    ///
+    /// At the [close timeout](SessionBuilder::close_timeout), the running work gets the loss signal, the guards that were acquired
+    /// outside it are released, and the lease is left to expire.
+    ///
+    /// Inside running work of this session, the call returns at once, and the shutdown finishes when the work ends.
     ///
     /// Dropping the future doesn't stop this.
     ///
@@ -295,6 +319,10 @@ impl Session {
     pub async fn close(self) -> Result<(), Error> {
         let (reply, response) = oneshot::channel();
         let _ = self.handle.commands.send(Command::Close(reply));
+        self.shared().shutdown.begin();
+        if Enclosing::current().includes(self.id()) {
+            return Ok(());
+        }
         drop(self);
         response.await.unwrap_or(Ok(()))
     }

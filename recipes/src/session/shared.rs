@@ -11,12 +11,11 @@ use parking_lot::Mutex as Lock;
 use tokio::sync::{Semaphore, watch};
 
 use super::id::SessionId;
+use super::nesting::Enclosing;
+use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
 use super::state::{LossReason, Lost, SessionState, label_of};
 use crate::retry::{Backoff, is_transient};
 use crate::{Error, Name};
-
-/// Maximum time for which the end of a session is delayed by its cleanups.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that a session's handles share with its tasks. It does not keep the session alive.
 pub(crate) struct Shared {
@@ -42,6 +41,7 @@ pub(crate) struct Shared {
     pub(super) runtime: tokio::runtime::Handle,
     /// An in-process mutex per name, because a session has only one exclusive key per name.
     pub(super) turns: Lock<BTreeMap<Name, Weak<Semaphore>>>,
+    pub(crate) shutdown: Shutdown,
 }
 
 impl Shared {
@@ -69,6 +69,31 @@ impl Shared {
 
     pub(crate) fn lost(&self) -> Lost {
         Lost::new(self.lost.subscribe())
+    }
+
+    /// Resolves when a wait for a hold or a job must fail, because the session is closing. Running work may still acquire,
+    /// unless the wait `always_stops`, as that of a candidate or worker does.
+    pub(crate) async fn interrupted(&self, enclosing: &Enclosing, always_stops: bool) -> Error {
+        if !always_stops && enclosing.includes(self.id) {
+            return std::future::pending().await;
+        }
+        self.shutdown.closing().await;
+        let ended = self.check_alive().err();
+        ended.unwrap_or(Error::Lost(LossReason::Closed))
+    }
+
+    /// Runs a cancel-safe acquisition until it is [interrupted](Self::interrupted).
+    pub(crate) async fn acquire<T>(
+        &self,
+        always_stops: bool,
+        acquisition: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let enclosing = Enclosing::current();
+        tokio::select! {
+            biased;
+            error = self.interrupted(&enclosing, always_stops) => Err(error),
+            result = acquisition => result,
+        }
     }
 
     /// Marks the session as lost. Returns the first reason that was recorded.

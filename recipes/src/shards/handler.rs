@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::shard::Shard;
 use crate::retry::OUTAGE;
+use crate::session::Enclosing;
 use crate::{Error, LossReason};
 
 const RESTART_DELAY_MIN: Duration = Duration::from_millis(500);
@@ -28,6 +29,8 @@ pub(super) struct Handler {
     group: String,
     function: Box<Function>,
     stop_timeout: Duration,
+    /// The work in which the worker runs.
+    enclosing: Enclosing,
     slots: Mutex<BTreeMap<String, Slot>>,
 }
 
@@ -37,6 +40,7 @@ impl Handler {
             group: group.to_owned(),
             function,
             stop_timeout,
+            enclosing: Enclosing::current(),
             slots: Mutex::default(),
         }
     }
@@ -46,7 +50,9 @@ impl Handler {
         let id = shard.id().to_owned();
         let slot = self.slots.lock().entry(id.clone()).or_default().clone();
         let mut delay = slot.lock_owned().await;
-        if shard.check().is_ok() {
+        if shard.check().is_ok()
+            && let Ok(_running) = shard.grant().begin_work()
+        {
             *delay = self.run(&shard, *delay).await;
         }
         shard.end(LossReason::Released);
@@ -64,7 +70,8 @@ impl Handler {
     /// Runs the handler, and backs off if it ended without being asked to. Returns the restart delay, or zero.
     async fn run(&self, shard: &Shard, last_delay: Duration) -> Duration {
         let started = Instant::now();
-        let result = self.call(shard).await;
+        let (enclosing, session) = (self.enclosing.clone(), shard.session().id());
+        let result = enclosing.enclose(session, None, self.call(shard)).await;
         let what = format!("shard {:?} of group {:?}", shard.id(), self.group);
         if let Err(stop) = shard.check() {
             if let Error::Lost(reason) = &stop {

@@ -146,6 +146,10 @@ impl Shard {
         self.inner.grant.txn(txn).await
     }
 
+    pub(super) fn grant(&self) -> &Grant {
+        &self.inner.grant
+    }
+
     fn check_held(&self) -> Result<(), Error> {
         // The clock is read under the lock, so that a concurrent extension cannot revive an ownership that was reported as lost.
         let loss = self.loss(*self.inner.state.borrow());

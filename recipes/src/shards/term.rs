@@ -107,6 +107,7 @@ impl Term {
                 () = alarm.at(expiry.unwrap_or(self.synced_until)), if expiry.is_some() => self.extend(),
                 Ok(()) = state.changed() => self.extend(),
                 () = &mut shutdown, if !shutdown.is_terminated() => self.leave(),
+                () = session.shared().shutdown.closing(), if self.phase == Phase::Member => self.leave(),
                 written = &mut write, if !write.is_terminated() => {
                     self.phase = written?.unwrap_or(self.phase);
                 }

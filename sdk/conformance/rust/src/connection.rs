@@ -10,6 +10,7 @@ use crate::protocol::Failure;
 
 pub struct Connection {
     ttl: Duration,
+    pub close_timeout: Option<Duration>,
     /// `None` once closed.
     state: Mutex<Option<(Client, Option<Session>)>>,
 }
@@ -35,6 +36,7 @@ impl Connection {
         )?;
         Ok(Self {
             ttl: duration("TTL")?.unwrap_or(Duration::from_secs(10)),
+            close_timeout: duration("CLOSE_TIMEOUT")?,
             state: Mutex::new(Some((client, None))),
         })
     }
@@ -46,7 +48,10 @@ impl Connection {
     }
 
     pub fn session_builder(&self, client: &Client) -> SessionBuilder {
-        let builder = Session::builder(client).ttl(self.ttl);
+        let mut builder = Session::builder(client).ttl(self.ttl);
+        if let Some(timeout) = self.close_timeout {
+            builder = builder.close_timeout(timeout);
+        }
         builder.label(Session::process_label())
     }
 
@@ -71,15 +76,17 @@ impl Connection {
         }
     }
 
-    pub async fn close(&self) -> Result<(), Error> {
-        match self.state.lock().await.take() {
-            Some((_, Some(session))) => session.close().await,
-            _ => Ok(()),
-        }
+    /// Returns whether the shutdown has finished, which it has not inside running work.
+    pub async fn close(&self) -> Result<bool, Error> {
+        let Some((_, Some(session))) = self.state.lock().await.take() else {
+            return Ok(true);
+        };
+        session.clone().close().await?;
+        Ok(!session.is_alive())
     }
 }
 
-fn closed() -> Failure {
+pub fn closed() -> Failure {
     Failure::new("Closed", "the client is closed")
 }
 

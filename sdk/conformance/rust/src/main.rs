@@ -7,10 +7,11 @@ mod work;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use baton_recipes::{ActiveJob, Config, Error, LeaderEvent, MutexGuard, Settled};
-use baton_recipes::{ShardConfig, ShardGroup, shard_of};
+use baton_recipes::{LossReason, ShardConfig, ShardGroup, shard_of};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -182,8 +183,12 @@ impl Driver {
                 }
             }
             Command::Close => {
-                self.connection.close().await?;
-                self.works.clear();
+                let idle = self.works.idle();
+                if self.connection.close().await? {
+                    for work in idle {
+                        self.works.forget(work);
+                    }
+                }
             }
             // The library has one Tokio task per hold, which costs only memory, so this counts threads.
             Command::Stats => {
@@ -260,14 +265,23 @@ impl Driver {
 
     async fn lock(&self, id: u64, lock: Lock) -> Result<(), Failure> {
         let mutex = self.connection.session().await?.mutex(lock.name);
+        let has_started = AtomicBool::new(false);
         let body = |grant| {
+            has_started.store(true, Relaxed);
             self.works
                 .start(id, Held::Lock(grant), None)
                 .run(lock.blind)
         };
-        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs a guard.
-        let outcome = if lock.blind || lock.nests {
-            mutex.run(body).await?
+        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs a guard, which `close`
+        // does not wait for.
+        let outcome = if lock.blind || lock.nests || self.connection.close_timeout.is_some() {
+            match mutex.run(body).await {
+                // The library has one error for a waiter and a holder whose session was closed.
+                Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
+                    return Err(connection::closed());
+                }
+                result => result?,
+            }
         } else {
             let acquire = async {
                 match (lock.is_try, lock.timeout_ms) {

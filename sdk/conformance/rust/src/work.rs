@@ -34,7 +34,7 @@ pub struct Handle {
 
 /// Every work so far. A work's number is its index.
 #[derive(Default)]
-pub struct Works(Mutex<Vec<Arc<Handle>>>);
+pub struct Works(Mutex<Vec<Option<Arc<Handle>>>>);
 
 impl Works {
     /// Registers a work for command `id`, and emits `started`.
@@ -42,11 +42,11 @@ impl Works {
         let (sender, instructions) = mpsc::unbounded_channel();
         let mut works = self.0.lock();
         let number = works.len();
-        works.push(Arc::new(Handle {
+        works.push(Some(Arc::new(Handle {
             held: held.clone(),
             instructions: sender,
             guard: Mutex::new(guard),
-        }));
+        })));
         let fields = match &held {
             Held::Lock(grant) => json!({"work": number, "token": grant.token().get().to_string()}),
             Held::Job(job) => json!({
@@ -72,12 +72,24 @@ impl Works {
     }
 
     pub fn get(&self, number: usize) -> Arc<Handle> {
-        self.0.lock()[number].clone()
+        let handle = self.0.lock()[number].clone();
+        handle.expect("no command names a work that ended before `close`")
     }
 
-    /// Drops the handles, which keep the client's connection open.
-    pub fn clear(&self) {
-        self.0.lock().clear();
+    /// Returns the numbers of the works that are not running.
+    pub fn idle(&self) -> Vec<usize> {
+        let works = self.0.lock();
+        let is_idle = |number: &usize| {
+            works[*number]
+                .as_ref()
+                .is_some_and(|it| it.instructions.is_closed())
+        };
+        (0..works.len()).filter(is_idle).collect()
+    }
+
+    /// Drops a handle, which keeps the client's connection open.
+    pub fn forget(&self, number: usize) {
+        self.0.lock()[number] = None;
     }
 }
 

@@ -1,0 +1,135 @@
+//! Graceful shutdown: tracks the running work that [`Session::close`](crate::Session::close) waits for.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::id::SessionId;
+use crate::{Error, LossReason, Name, Token};
+
+/// Maximum time for which the end of a session is delayed by its cleanups.
+pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct Shutdown {
+    timeout: Duration,
+    /// Notifies only once the session is closing.
+    state: watch::Sender<State>,
+    /// The holds of the work that was still running at the timeout.
+    abandoned: OnceLock<Vec<Token>>,
+    /// Each hold's task has a receiver.
+    holds: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct State {
+    is_closing: bool,
+    last_id: u64,
+    running: BTreeMap<u64, Work>,
+}
+
+/// A block, a leader callback, a shard handler, or one task of a job worker.
+pub(crate) struct Work {
+    pub(crate) name: Name,
+    /// The hold that must not be released under the work.
+    pub(crate) token: Option<Token>,
+    /// Lower bound for the close timeout.
+    pub(crate) grace: Duration,
+}
+
+/// Delays the shutdown for as long as it exists.
+pub(crate) struct Running<'a>(&'a Shutdown, u64);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.state.send_if_modified(|state| {
+            state.running.remove(&self.1);
+            state.is_closing
+        });
+    }
+}
+
+impl Shutdown {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            state: watch::Sender::default(),
+            abandoned: OnceLock::new(),
+            holds: watch::Sender::new(()),
+        }
+    }
+
+    /// Registers running work.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the session is closing, unless the work is nested in other work of the session.
+    pub(crate) fn register(&self, work: Work, is_nested: bool) -> Result<Running<'_>, Error> {
+        let mut running = Err(Error::Lost(LossReason::Closed));
+        self.state.send_if_modified(|state| {
+            if is_nested || !state.is_closing {
+                state.last_id += 1;
+                state.running.insert(state.last_id, work);
+                running = Ok(Running(self, state.last_id));
+            }
+            false
+        });
+        running
+    }
+
+    pub(super) fn begin(&self) {
+        self.state.send_modify(|state| state.is_closing = true);
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.state.borrow().is_closing
+    }
+
+    /// Resolves when the shutdown has begun.
+    pub(crate) async fn closing(&self) {
+        let mut state = self.state.subscribe();
+        let _ = state.wait_for(|state| state.is_closing).await;
+    }
+
+    /// Waits for the shutdown to begin, and then for the running work to end. Returns false at the timeout.
+    pub(super) async fn drained(&self) -> bool {
+        self.closing().await;
+        let mut state = self.state.subscribe();
+        let grace = state.borrow().running.values().map(|it| it.grace).max();
+        let idle = state.wait_for(|state| state.running.is_empty());
+        let limit = self.timeout.max(grace.unwrap_or_default());
+        timeout(limit, idle).await.is_ok()
+    }
+
+    /// Gives up on the running work, whose holds then expire with the lease.
+    pub(super) fn abandon(&self, session: SessionId) {
+        let (names, tokens): (Vec<_>, Vec<_>) = {
+            let state = self.state.borrow();
+            let running = state.running.values();
+            running.map(|it| (it.name.to_string(), it.token)).unzip()
+        };
+        let _ = self.abandoned.set(tokens.into_iter().flatten().collect());
+        tracing::warn!(%session, "close timed out while work is running under {names:?}: leaving the lease to expire");
+    }
+
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.abandoned.get().is_some()
+    }
+
+    /// Whether a hold's task must delete its keys itself, because the lease will not be revoked.
+    pub(crate) fn must_release(&self, token: Token) -> bool {
+        let abandoned = self.abandoned.get();
+        abandoned.is_some_and(|tokens| !tokens.contains(&token))
+    }
+
+    /// Registers a hold's task until the receiver is dropped.
+    pub(crate) fn hold_task(&self) -> watch::Receiver<()> {
+        self.holds.subscribe()
+    }
+
+    /// Waits briefly for the tasks of all holds to end.
+    pub(super) async fn holds_ended(&self) {
+        let _ = timeout(CLEANUP_TIMEOUT, self.holds.closed()).await;
+    }
+}
