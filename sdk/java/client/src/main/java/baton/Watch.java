@@ -113,11 +113,7 @@ public final class Watch<T> implements AutoCloseable {
     }
 
     private void log(Level level, String event, Throwable trace) {
-        try {
-            Threads.LOG.log(level, name + " " + event, trace);
-        } catch (Throwable e) {
-            // The application's logger has failed, which must not keep the watch from reloading.
-        }
+        Threads.LOG.log(level, name + " " + event, trace);
     }
 
     /** Returns the latest value, without a call. */
