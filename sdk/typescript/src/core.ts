@@ -5,7 +5,7 @@ import { now } from "./clock.js";
 import { Closed } from "./errors.js";
 import { Sessions } from "./session.js";
 import type { Settings } from "./settings.js";
-import { enclosing, type Tenure } from "./tenure.js";
+import { startedBy, type Tenure } from "./tenure.js";
 import { Transport } from "./transport.js";
 import * as validate from "./validate.js";
 
@@ -92,7 +92,7 @@ export class Core {
       void foreground(this.#close()).finally(this.#closed.resolve);
     }
     // Running work would wait for itself.
-    return this.isRunning(enclosing()) ? Promise.resolve() : this.#closed.promise;
+    return this.isRunning(startedBy()) ? Promise.resolve() : this.#closed.promise;
   }
 
   async #close(): Promise<void> {

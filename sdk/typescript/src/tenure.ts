@@ -6,7 +6,7 @@ import { onAbort, type Cleanup } from "./async.js";
 import type { Lost } from "./errors.js";
 import type { Session } from "./session.js";
 
-const scope = new AsyncLocalStorage<readonly Tenure[]>();
+const scope = new AsyncLocalStorage<{ tenures: readonly Tenure[]; isDetached: boolean }>();
 
 /** @internal A hold, a claim or a shard ownership. It is lost when a tenure that encloses it is lost. */
 export abstract class Tenure {
@@ -69,7 +69,7 @@ export abstract class Tenure {
 
   /** Calls `work` so that it sees this tenure among `enclosing()`. */
   enclose<T>(work: () => T): T {
-    return scope.run([this, ...this.#enclosing], work);
+    return scope.run({ tenures: [this, ...this.#enclosing], isDetached: false }, work);
   }
 
   /** Loses the tenure if its own deadline has passed. */
@@ -95,7 +95,12 @@ export abstract class Tenure {
 
 /** @internal Returns the tenures whose running callbacks and handlers enclose the caller, innermost first. */
 export function enclosing(): readonly Tenure[] {
-  return scope.getStore()?.filter((tenure) => tenure.isRunning) ?? [];
+  return scope.getStore()?.isDetached ? [] : startedBy();
+}
+
+/** @internal Like `enclosing`, but sees through `detached`, whose result that work may still await. */
+export function startedBy(): readonly Tenure[] {
+  return scope.getStore()?.tenures.filter((tenure) => tenure.isRunning) ?? [];
 }
 
 /**
@@ -103,5 +108,6 @@ export function enclosing(): readonly Tenure[] {
  * for: the request shares its loss, and rejects with `Deadlock` for the same lock. Wrap work that is started but not awaited.
  */
 export function detached<T>(callback: () => T): T {
-  return scope.getStore() ? scope.run([], callback) : callback();
+  const store = scope.getStore();
+  return store ? scope.run({ ...store, isDetached: true }, callback) : callback();
 }

@@ -7,7 +7,7 @@ import type { Core } from "./core.js";
 import { hasReason, isPermanent, Lost, messageOf, OutcomeUnknown } from "./errors.js";
 import { Claim, Job, JobFailed, type Encoding } from "./job.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
-import { detached, enclosing, Tenure } from "./tenure.js";
+import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
@@ -99,7 +99,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   async stop(options: Pick<WorkerOptions, "grace"> = {}): Promise<void> {
     validate.options(options, { grace: validate.timeout });
     this.#beginStop(options.grace);
-    if (!enclosing().some((tenure) => this.#claims.has(tenure))) await this.#done.catch(() => undefined);
+    if (!startedBy().some((tenure) => this.#claims.has(tenure))) await this.#done.catch(() => undefined);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 
-import { Invalid, JobFailed, Lost, QueueFull, type ClientOptions, type Queue, type QueueStats } from "baton-client";
+import { detached, Invalid, JobFailed, Lost, QueueFull, type ClientOptions, type Queue, type QueueStats } from "baton-client";
 
 import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, server, unique, until } from "./support.js";
 
@@ -242,6 +242,7 @@ test("a handler can stop its worker and close the client, and its job is still a
   await queue.push(1);
   const worker = client.queue(queue.name).work(async (): Promise<void> => {
     await worker.stop();
+    await detached(() => worker.stop());
     await client.close();
   });
   await worker.done;
