@@ -86,7 +86,11 @@ impl Mutex {
         guard.check_held()?;
         match guard.release().await {
             Ok(_) => {}
-            Err(error @ Error::Lost(LossReason::Removed | LossReason::Revoked)) => {
+            Err(
+                error @ Error::Lost(
+                    LossReason::Removed | LossReason::Revoked | LossReason::Enclosing,
+                ),
+            ) => {
                 return Err(error);
             }
             Err(error) => {

@@ -16,6 +16,7 @@ use crate::hold::{Hold, Kind};
 use crate::mutex::{LockInfo, Waiter};
 use crate::response::revision;
 use crate::retry::Backoff;
+use crate::session::Enclosing;
 use crate::{Acquire, Error, Grant, LossReason, Name, Session, Token};
 
 pub use observe::{Leader, LeaderEvent, LeaderObserver};
@@ -139,7 +140,7 @@ impl Election {
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
     ///
     /// # Errors
-    /// [`Error::Lost`] once the session has ended, and the same as [`campaign`](Self::campaign).
+    /// [`Error::Lost`] once the session has ended or an enclosing hold is lost, and the same as [`campaign`](Self::campaign).
     pub async fn lead<F, T>(
         &self,
         value: impl AsRef<[u8]>,
@@ -164,7 +165,7 @@ impl Election {
             // Release explicitly, because `work` may have leaked a clone of the `Arc`.
             let _ = leadership.hold.release().await;
             if let ControlFlow::Break(result) = done {
-                return Ok(result);
+                return Enclosing::current().check().map(|()| result);
             }
         }
     }

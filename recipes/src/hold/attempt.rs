@@ -123,7 +123,16 @@ impl Attempt {
         metrics::histogram!("baton_recipes_wait_seconds", "recipe" => kind)
             .record(now.since(self.began).as_secs_f64());
         let (_task, token) = (shared.shutdown.hold_task(), progress.token);
-        serve_hold(&shared, &mut waiter, progress, turns, reply, kind).await;
+        serve_hold(
+            &shared,
+            &mut waiter,
+            progress,
+            turns,
+            reply,
+            kind,
+            &self.enclosing,
+        )
+        .await;
         if shared.shutdown.must_release(token) && !self.enclosing.includes(shared.id) {
             waiter.try_remove(token).await;
         }
@@ -140,6 +149,7 @@ async fn serve_hold(
     mut turns: Vec<Turn>,
     mut reply: Reply,
     kind: &'static str,
+    enclosing: &Enclosing,
 ) {
     loop {
         let (lost, receiver) = watch::channel(None);
@@ -155,12 +165,21 @@ async fn serve_hold(
         };
         // If the caller has gone, this drops the command sender, and the loop below releases.
         let _ = reply.send(Ok(Some(granted)));
+        // The first reason is final.
+        let signal = |reason: LossReason| {
+            lost.send_if_modified(|lost| lost.is_none() && lost.replace(reason).is_none());
+        };
         loop {
+            // The keys stay until the holder releases them, because its work may still be running.
+            let forward_loss = async {
+                signal(enclosing.lost().await);
+                std::future::pending::<()>().await;
+            };
             let command = tokio::select! {
                 biased;
                 command = received.recv() => command,
                 reason = waiter.hold_ends(&mut progress) => {
-                    lost.send_replace(Some(reason));
+                    signal(reason);
                     metrics::counter!(
                         "baton_recipes_holds_lost_total", "recipe" => kind, "reason" => label_of(reason)
                     )
@@ -172,9 +191,10 @@ async fn serve_hold(
                     }
                     return;
                 }
+                () = forward_loss => unreachable!("the future stays pending until it is dropped"),
             };
             let leave = async |waiter: &mut Waiter| {
-                lost.send_replace(Some(LossReason::Released));
+                signal(LossReason::Released);
                 waiter.leave(Some(progress.token)).await
             };
             match command {
@@ -185,7 +205,7 @@ async fn serve_hold(
                     return;
                 }
                 Some(Command::Release(released)) => {
-                    lost.send_replace(Some(LossReason::Released));
+                    signal(LossReason::Released);
                     let left = waiter.release(progress.token).await;
                     // Before the reply, so that the caller can reacquire at once.
                     drop(turns);
@@ -204,7 +224,7 @@ async fn serve_hold(
                     return;
                 }
                 Some(Command::ReleaseFirst(next)) => {
-                    lost.send_replace(Some(LossReason::Released));
+                    signal(LossReason::Released);
                     if let Err(error) = waiter.release_first(progress.token).await {
                         let _ = next.send(Err(error));
                         let _ = waiter.leave(Some(progress.token)).await;

@@ -12,8 +12,8 @@ use tokio::task::JoinHandle;
 
 use crate::response::revision;
 use crate::retry::Backoff;
-use crate::session::{Enclosing, Running, Work};
-use crate::{Error, Fence, LossReason, Lost, Name, Session, Token};
+use crate::session::{Enclosing, Holder, Running, Work};
+use crate::{Error, Fence, LossReason, Lost, Name, Session, SessionId, Token};
 
 /// A handle to a hold, for fenced writes and for detecting its loss. Clones may outlive the hold; their calls then return errors.
 #[derive(Clone)]
@@ -27,6 +27,27 @@ struct GrantInner {
     /// One per name; never empty.
     fences: Vec<Fence>,
     lost: watch::Receiver<Option<LossReason>>,
+    /// The work in which it was acquired.
+    enclosing: Enclosing,
+}
+
+impl Holder for GrantInner {
+    fn session_id(&self) -> SessionId {
+        self.session.id()
+    }
+
+    fn fences(&self) -> &[Fence] {
+        &self.fences
+    }
+
+    fn loss(&self) -> Option<LossReason> {
+        let own = *self.lost.borrow();
+        own.or_else(|| self.session.shared().loss())
+    }
+
+    fn lost(&self) -> Lost {
+        Lost::new(self.lost.clone())
+    }
 }
 
 impl std::fmt::Debug for Grant {
@@ -44,18 +65,24 @@ impl Grant {
         names: Vec<Name>,
         fences: Vec<Fence>,
         lost: watch::Receiver<Option<LossReason>>,
+        enclosing: Enclosing,
     ) -> Self {
         let inner = Arc::new(GrantInner {
             session,
             names,
             fences,
             lost,
+            enclosing,
         });
         Self { inner }
     }
 
     pub(super) fn names(&self) -> &[Name] {
         &self.inner.names
+    }
+
+    pub(super) fn enclosing(&self) -> &Enclosing {
+        &self.inner.enclosing
     }
 
     /// Returns the hold in a serializable form. For a multi-lock, this is the fence of the first name.
@@ -78,10 +105,10 @@ impl Grant {
         &self.inner.session
     }
 
-    /// Resolves when the hold ends: it was released, its key was deleted, or its session ended. A session's deadline passes
-    /// before the server can grant the lock to another client.
+    /// Resolves when the hold ends: it was released, its key was deleted, its session ended, or an enclosing hold was lost. A
+    /// session's deadline passes before the server can grant the lock to another client.
     pub fn lost(&self) -> Lost {
-        Lost::new(self.inner.lost.clone())
+        self.inner.lost()
     }
 
     /// Whether this is still held, judging by the local clock and the renewals so far. Sends no request.
@@ -89,7 +116,7 @@ impl Grant {
     /// The process can be suspended right after this check. Use [`put`](Self::put) and [`txn`](Self::txn) for writes that must
     /// not happen after the hold has ended.
     pub fn is_held(&self) -> bool {
-        self.inner.lost.borrow().is_none() && self.inner.session.is_alive()
+        self.check_held().is_ok()
     }
 
     /// Returns how long the hold is certain to last without another renewal; zero once it has ended.
@@ -146,7 +173,7 @@ impl Grant {
         tokio::select! {
             biased;
             reason = self.lost() => Err(Error::Lost(reason)),
-            result = Enclosing::current().enclose(self.session().id(), lock, body) => Ok(result),
+            result = Enclosing::current().enclose(self.inner.clone(), lock, body) => Ok(result),
         }
     }
 
@@ -176,10 +203,36 @@ impl Grant {
     }
 
     pub(crate) fn check_held(&self) -> Result<(), Error> {
-        if let Some(reason) = *self.inner.lost.borrow() {
-            return Err(Error::Lost(reason));
+        match self.inner.loss() {
+            Some(reason) => Err(Error::Lost(reason)),
+            None => self.enclosing().check(),
         }
-        self.inner.session.shared().check_alive()
+    }
+
+    /// Commits a [fenced](Self::fenced) transaction. It compares the keys of the enclosing holds too, whose forced release this
+    /// process may not have heard of yet.
+    async fn commit(&self, txn: Txn) -> Result<pb::TxnResponse, Error> {
+        self.check_held()?;
+        let enclosing = || self.enclosing().fences(self.session().id());
+        let response = loop {
+            let fences = enclosing()?;
+            if fences.is_empty() {
+                break self.client().txn(txn).await?;
+            }
+            let nested = fences
+                .iter()
+                .map(Fence::compare)
+                .fold(txn.clone(), Txn::when);
+            let response = self.client().txn(nested).await?;
+            // Retry only if an enclosing hold was released meanwhile, which is not a loss.
+            if response.succeeded || !enclosing().is_ok_and(|now| now.len() < fences.len()) {
+                break response;
+            }
+        };
+        match response.succeeded {
+            true => Ok(response),
+            false => Err(self.stale()),
+        }
     }
 
     /// Runs a transaction only if this is still held, as decided by the server. The transaction's own conditions choose
@@ -194,11 +247,7 @@ impl Grant {
     pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, Error> {
         use pb::response_op::Response;
         self.check_writes(&txn)?;
-        self.check_held()?;
-        let mut response = self.client().txn(self.fenced().then(txn)).await?;
-        if !response.succeeded {
-            return Err(self.stale());
-        }
+        let mut response = self.commit(self.fenced().then(txn)).await?;
         match response
             .responses
             .pop()
@@ -244,13 +293,7 @@ impl Grant {
     ) -> Result<i64, Error> {
         let txn = ops.into_iter().fold(self.fenced(), Txn::then);
         self.check_writes(&txn)?;
-        self.check_held()?;
-        let response = self.client().txn(txn).await?;
-        if response.succeeded {
-            Ok(revision(response.header.as_ref()))
-        } else {
-            Err(self.stale())
-        }
+        Ok(revision(self.commit(txn).await?.header.as_ref()))
     }
 
     /// Resolves with the reason when another client requests a release. The request is advisory: you decide whether to release.

@@ -6,6 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::attempt::{Attempt, Command, Granted};
 use super::grant::Grant;
 use super::reservation::Reservation;
+use crate::session::Enclosing;
 use crate::{Error, Fence, LossReason, Name, Session};
 
 /// The owner of a hold. Dropping it releases the hold in the background.
@@ -23,14 +24,15 @@ impl Hold {
         reservation: Reservation,
     ) -> Result<Option<Self>, Error> {
         let (reply, response) = oneshot::channel();
-        let names = attempt.names.clone();
+        let (names, enclosing) = (attempt.names.clone(), attempt.enclosing.clone());
         tokio::spawn(attempt.run(session.shared().clone(), reservation, reply));
-        Self::granted(session, names, response).await
+        Self::granted(session, names, enclosing, response).await
     }
 
     async fn granted(
         session: &Session,
         names: Vec<Name>,
+        enclosing: Enclosing,
         response: oneshot::Receiver<Result<Option<Granted>, Error>>,
     ) -> Result<Option<Self>, Error> {
         let Ok(granted) = response.await else {
@@ -48,14 +50,16 @@ impl Hold {
         };
         let fences = names.iter().zip(granted.keys).map(fence).collect();
         Ok(Some(Self {
-            grant: Grant::new(session.clone(), names, fences, granted.lost),
+            grant: Grant::new(session.clone(), names, fences, granted.lost, enclosing),
             commands: granted.commands,
         }))
     }
 
     /// Releases the hold and waits until its keys are gone.
     pub(crate) async fn release(&self) -> Result<i64, Error> {
-        self.send(Command::Release).await
+        let nested = self.grant.enclosing().check();
+        let revision = self.send(Command::Release).await?;
+        nested.map(|()| revision)
     }
 
     /// Ends the hold with a transaction. Returns `None`, and keeps holding, if the transaction's conditions fail.
@@ -83,7 +87,8 @@ impl Hold {
             return Err(reason());
         }
         let names = self.grant.names().to_vec();
-        let hold = Self::granted(self.grant.session(), names, response).await?;
+        let enclosing = self.grant.enclosing().clone();
+        let hold = Self::granted(self.grant.session(), names, enclosing, response).await?;
         hold.ok_or_else(reason)
     }
 }

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use super::finish::{Claim, Failed, Retry};
 use super::id::JobId;
 use super::monitor::Monitor;
+use crate::session::Holder;
 use crate::task::run_detached;
-use crate::{Error, Fence, LossReason, Lost, Token};
+use crate::{Error, Fence, LossReason, Lost, SessionId, Token};
 
 /// A job that this worker has claimed. The claim lasts until the worker reports an outcome or releases the job, the job is
 /// cancelled, or the session ends.
@@ -227,6 +228,24 @@ impl Job {
     /// Records that the report failed, so that the claim may remain to be released.
     pub(super) fn unsettle(&self) {
         self.is_settled.store(false, Relaxed);
+    }
+}
+
+impl Holder for Job {
+    fn session_id(&self) -> SessionId {
+        self.claim.queue.inner.session.id()
+    }
+
+    fn fences(&self) -> &[Fence] {
+        std::slice::from_ref(self.fence())
+    }
+
+    fn loss(&self) -> Option<LossReason> {
+        Job::loss(self).or_else(|| self.claim.queue.inner.session().loss())
+    }
+
+    fn lost(&self) -> Lost {
+        Job::lost(self)
     }
 }
 

@@ -56,6 +56,8 @@ pub struct Worker {
 pub struct ActiveJob {
     job: Arc<Job>,
     phase: watch::Receiver<Phase>,
+    /// The work in which the worker runs.
+    enclosing: Enclosing,
 }
 
 /// The reason why a handler must stop.
@@ -64,7 +66,8 @@ pub struct ActiveJob {
 pub enum Stop {
     /// The worker is shutting down, and the grace period is over.
     Shutdown,
-    /// The claim is gone. [`LossReason::Removed`] means that the job was cancelled or purged.
+    /// The claim is gone, or a hold that encloses the worker is lost. [`LossReason::Removed`] means that the job was
+    /// cancelled or purged.
     Lost(LossReason),
 }
 
@@ -141,11 +144,15 @@ impl ActiveJob {
         tokio::select! {
             biased;
             reason = self.lost() => Stop::Lost(reason),
+            reason = self.enclosing.lost() => Stop::Lost(reason),
             _ = phase.wait_for(|phase| *phase == Phase::Stopping) => Stop::Shutdown,
         }
     }
 
     fn phase(&self) -> Phase {
+        if self.enclosing.is_lost() {
+            return Phase::Stopping;
+        }
         let is_closing = self.claim.queue.inner.session().shutdown.is_closing();
         match *self.phase.borrow() {
             Phase::Running if is_closing => Phase::Draining,
@@ -235,6 +242,7 @@ impl Worker {
             handler(job).map(|result| result.map(Into::into).map_err(|error| format!("{error:#}")))
         });
         let enclosing = Enclosing::current();
+        enclosing.check()?;
         let control = Control(watch::Sender::new(Phase::Running));
         let spawn = |_| {
             let (worker, handler, phase) = (self.clone(), handler.clone(), control.0.subscribe());
@@ -264,7 +272,7 @@ impl Worker {
         }
         drop(drained);
         self.queue.inner.session().cleaned_up().await;
-        result
+        result.and(enclosing.check())
     }
 
     /// Runs one handler at a time until the shutdown.
@@ -295,12 +303,19 @@ impl Worker {
                 },
             };
             let (job, phase) = (Arc::new(job), phase.clone());
-            let job = ActiveJob { job, phase };
+            let job = ActiveJob {
+                job,
+                phase,
+                enclosing: enclosing.clone(),
+            };
             if job.phase() != Phase::Running {
                 return job.report_release().await;
             }
             let handled = self.handle(handler, &job);
-            let verdict = enclosing.clone().enclose(session.id, None, handled).await;
+            let verdict = enclosing
+                .clone()
+                .enclose(job.job.clone(), None, handled)
+                .await;
             let settled;
             (settled, next) = self.settle(&job, verdict).await;
             if let Settled::Error(error) = &settled {
@@ -342,6 +357,10 @@ impl Worker {
             return (Settled::Lost(reason), None);
         }
         let mut next = None;
+        let verdict = match job.enclosing.is_lost() {
+            true => Verdict::Release,
+            false => verdict,
+        };
         let settled = match verdict {
             Verdict::Ack => self.ack(job, Vec::new(), &mut next).await,
             Verdict::AckWith(results) => self.ack(job, request_ops(results), &mut next).await,

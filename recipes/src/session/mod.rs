@@ -27,7 +27,7 @@ use shutdown::Shutdown;
 
 pub use id::SessionId;
 pub(crate) use keeper::revoke;
-pub(crate) use nesting::Enclosing;
+pub(crate) use nesting::{Enclosing, Holder};
 pub(crate) use shared::{Cleanup, Shared};
 pub(crate) use shutdown::{Running, Work};
 pub(crate) use state::label_of;

@@ -54,32 +54,35 @@ impl Shared {
         }
     }
 
+    /// Returns why the session has ended, judging by the local clock too.
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        if let SessionState::Lost(reason) = *self.state.borrow() {
+            return Some(reason);
+        }
+        (!self.is_alive()).then_some(LossReason::DeadlinePassed)
+    }
+
     /// # Errors
     /// [`Error::Lost`] if the session has ended.
     pub(crate) fn check_alive(&self) -> Result<(), Error> {
-        if let SessionState::Lost(reason) = *self.state.borrow() {
-            return Err(Error::Lost(reason));
-        }
-        if self.is_alive() {
-            Ok(())
-        } else {
-            Err(Error::Lost(LossReason::DeadlinePassed))
-        }
+        self.loss()
+            .map_or(Ok(()), |reason| Err(Error::Lost(reason)))
     }
 
     pub(crate) fn lost(&self) -> Lost {
         Lost::new(self.lost.subscribe())
     }
 
-    /// Resolves when a wait for a hold or a job must fail, because the session is closing. Running work may still acquire,
-    /// unless the wait `always_stops`, as that of a candidate or worker does.
+    /// Resolves when a wait for a hold or a job must fail: an enclosing hold is lost, or the session is closing. Running work
+    /// may still acquire during a shutdown, unless the wait `always_stops`, as that of a candidate or worker does.
     pub(crate) async fn interrupted(&self, enclosing: &Enclosing, always_stops: bool) -> Error {
-        if !always_stops && enclosing.includes(self.id) {
-            return std::future::pending().await;
-        }
-        self.shutdown.closing().await;
-        let ended = self.check_alive().err();
-        ended.unwrap_or(Error::Lost(LossReason::Closed))
+        let is_served = !always_stops && enclosing.includes(self.id);
+        let reason = tokio::select! {
+            biased;
+            reason = enclosing.lost() => reason,
+            () = self.shutdown.closing(), if !is_served => LossReason::Closed,
+        };
+        Error::Lost(self.loss().unwrap_or(reason))
     }
 
     /// Runs a cancel-safe acquisition until it is [interrupted](Self::interrupted).
@@ -92,7 +95,8 @@ impl Shared {
         tokio::select! {
             biased;
             error = self.interrupted(&enclosing, always_stops) => Err(error),
-            result = acquisition => result,
+            // The deadline of an enclosing hold can pass before its signal fires.
+            result = acquisition => result.and_then(|acquired| enclosing.check().map(|()| acquired)),
         }
     }
 

@@ -39,6 +39,9 @@ pub enum LossReason {
     /// The server ended the ownership of a shard, usually after the drain timeout. The session is still alive.
     #[error("the server has revoked the shard's ownership")]
     ShardRevoked,
+    /// The lock, leadership, job or shard in whose work it is nested was lost. Retrying inside that work fails again.
+    #[error("an enclosing hold was lost")]
+    Enclosing,
 }
 
 /// The state of a session.
@@ -124,5 +127,6 @@ pub(crate) fn label_of(reason: LossReason) -> &'static str {
         LossReason::TimeLimit => "time limit",
         LossReason::NotExtended => "not extended",
         LossReason::ShardRevoked => "shard revoked",
+        LossReason::Enclosing => "enclosing",
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Handler {
     function: Box<Function>,
     stop_timeout: Duration,
     /// The work in which the worker runs.
-    enclosing: Enclosing,
+    pub(super) enclosing: Enclosing,
     slots: Mutex<BTreeMap<String, Slot>>,
 }
 
@@ -70,8 +70,8 @@ impl Handler {
     /// Runs the handler, and backs off if it ended without being asked to. Returns the restart delay, or zero.
     async fn run(&self, shard: &Shard, last_delay: Duration) -> Duration {
         let started = Instant::now();
-        let (enclosing, session) = (self.enclosing.clone(), shard.session().id());
-        let result = enclosing.enclose(session, None, self.call(shard)).await;
+        let (enclosing, holder) = (self.enclosing.clone(), Arc::new(shard.clone()));
+        let result = enclosing.enclose(holder, None, self.call(shard)).await;
         let what = format!("shard {:?} of group {:?}", shard.id(), self.group);
         if let Err(stop) = shard.check() {
             if let Error::Lost(reason) = &stop {

@@ -8,7 +8,8 @@ use baton_client::{Txn, pb};
 use baton_recipes_core::shards::Keys;
 use tokio::sync::watch;
 
-use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionState, Token};
+use crate::session::{Enclosing, Holder};
+use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionId, SessionState, Token};
 
 /// An owned shard, which a [`ShardWorker`](crate::ShardWorker) passes to its handler. The ownership ends when the handler returns.
 /// Clones may outlive it; their calls then return errors.
@@ -36,6 +37,24 @@ impl fmt::Debug for Shard {
     }
 }
 
+impl Holder for Shard {
+    fn session_id(&self) -> SessionId {
+        self.session().id()
+    }
+
+    fn fences(&self) -> &[Fence] {
+        self.inner.grant.fences()
+    }
+
+    fn loss(&self) -> Option<LossReason> {
+        Shard::loss(self, *self.inner.state.borrow())
+    }
+
+    fn lost(&self) -> Lost {
+        Shard::lost(self)
+    }
+}
+
 impl Shard {
     pub(super) fn new(
         session: &Session,
@@ -43,6 +62,7 @@ impl Shard {
         id: String,
         token: Token,
         state: SessionState,
+        enclosing: Enclosing,
     ) -> Self {
         let name = Name::from(keys.lock(&id));
         let fence = Fence {
@@ -54,7 +74,13 @@ impl Shard {
         let (lost, receiver) = watch::channel(None);
         let inner = Arc::new(Inner {
             id,
-            grant: Grant::new(session.clone(), vec![name], vec![fence], receiver),
+            grant: Grant::new(
+                session.clone(),
+                vec![name],
+                vec![fence],
+                receiver,
+                enclosing,
+            ),
             state: watch::Sender::new(state),
             lost,
             is_stopping: watch::Sender::new(false),

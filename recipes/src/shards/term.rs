@@ -81,7 +81,11 @@ impl Term {
     }
 
     async fn follow(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
-        let session = self.membership.session.clone();
+        let (session, enclosing) = (
+            self.membership.session.clone(),
+            self.handler.enclosing.clone(),
+        );
+        let mut enclosing_lost = std::pin::pin!(enclosing.lost());
         let (mut lost, mut state, mut alarm) = (session.lost(), session.state(), Alarm::new());
         let mut shutdown = std::pin::pin!(shutdown.fuse());
         let mut sync = self.membership.clone().sync(0).boxed();
@@ -104,6 +108,7 @@ impl Term {
             tokio::select! {
                 biased;
                 reason = &mut lost => return Err(Error::Lost(reason)),
+                reason = &mut enclosing_lost => return Err(Error::Lost(reason)),
                 () = alarm.at(expiry.unwrap_or(self.synced_until)), if expiry.is_some() => self.extend(),
                 Ok(()) = state.changed() => self.extend(),
                 () = &mut shutdown, if !shutdown.is_terminated() => self.leave(),
@@ -184,7 +189,17 @@ impl Term {
             let key = (owned.shard, token);
             let known = before.remove(&key);
             let is_new = known.is_none();
-            let new = || Shard::new(session, &group.keys, key.0.clone(), token, state);
+            let enclosing = &self.handler.enclosing;
+            let new = || {
+                Shard::new(
+                    session,
+                    &group.keys,
+                    key.0.clone(),
+                    token,
+                    state,
+                    enclosing.clone(),
+                )
+            };
             let shard = known.unwrap_or_else(new);
             if owned.release_requested || self.phase != Phase::Member {
                 shard.request_stop();

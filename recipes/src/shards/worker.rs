@@ -19,7 +19,7 @@ use super::shard::Shard;
 use super::term::Term;
 use crate::retry::{Backoff, OUTAGE, is_transient};
 use crate::task::run_detached;
-use crate::{Error, Session, SessionBuilder};
+use crate::{Error, LossReason, Session, SessionBuilder};
 
 /// A member of a shard group that runs a handler for each shard that it owns. Created by [`ShardGroup::worker`].
 #[derive(Clone, Debug)]
@@ -99,8 +99,8 @@ impl ShardWorker {
     ///
     /// # Errors
     /// [`Error::Invalid`] for an invalid option, [`Error::Replaced`] if another worker joins with the same ID,
-    /// [`Error::TooManyWorkers`], and [`Error::Client`] for a permanent failure, such as a group that does not exist. All handlers
-    /// have ended by then.
+    /// [`Error::TooManyWorkers`], [`Error::Lost`] if an enclosing hold is lost, and [`Error::Client`] for a permanent failure, such
+    /// as a group that does not exist. All handlers have ended by then.
     pub async fn run<H, F, E>(
         self,
         handler: H,
@@ -117,6 +117,8 @@ impl ShardWorker {
             async move { handled.await.map_err(|error| format!("{error:#}")) }.boxed()
         });
         let handler = Arc::new(Handler::new(self.group.name(), function, self.stop_timeout));
+        let enclosing = handler.enclosing.clone();
+        enclosing.check()?;
         // Dropping the sender shuts the worker down.
         let (running, receiver) = watch::channel(());
         let worker = run_detached(self.work(registration, handler, receiver));
@@ -124,9 +126,10 @@ impl ShardWorker {
         tokio::select! {
             biased;
             () = shutdown => drop(running),
+            _ = enclosing.lost() => drop(running),
             result = &mut worker => return result,
         }
-        worker.await
+        worker.await.and(enclosing.check())
     }
 
     fn registration(&self) -> Result<v1::ShardWorker, Error> {
@@ -218,7 +221,7 @@ impl ShardWorker {
 /// Whether joining again with a new session may succeed.
 fn is_recoverable(error: &Error) -> bool {
     match error {
-        Error::Lost(_) => true,
+        Error::Lost(reason) => *reason != LossReason::Enclosing,
         Error::Client(error) => {
             is_transient(error) || error.refusal().is_some_and(|it| it.is_lease_not_found())
         }

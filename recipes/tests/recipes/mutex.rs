@@ -544,6 +544,33 @@ on_both! {
         assert_ne!(first.unwrap(), second.unwrap());
     }
 
+    async fn a_nested_write_is_fenced_by_the_enclosing_lock(server: Server) {
+        let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
+        let (_gate, closed) = watch::channel(false);
+        proxy.rule(move |path, _| match path {
+            // Block watches, so that only the server knows of the forced release.
+            path if path.ends_with("/Watch") => Action::After(closed.clone()),
+            _ => Action::Pass,
+        });
+        let (outer, inner) = (session.mutex("outer"), session.mutex("inner"));
+        let operator = outer.clone();
+        let result = outer.run(|grant| async move {
+            let guard = inner.lock().await.unwrap();
+            operator.force_release(grant.token()).await.unwrap();
+            guard.put("data", "1").await.unwrap_err();
+        }).await;
+        assert!(matches!(result, Err(Error::Lost(LossReason::Removed))), "{result:?}");
+        assert_eq!(server.count("data").await, 0);
+    }
+
+    async fn a_guard_outlives_the_block_that_acquired_it(server: Server) {
+        let session = server.session().await;
+        let (outer, inner) = (session.mutex("outer"), session.mutex("inner"));
+        let guard = outer.run(|_| inner.lock().into_future()).await.unwrap().unwrap();
+        guard.put("data", "1").await.unwrap();
+        guard.release().await.unwrap();
+    }
+
     async fn a_release_fails_if_the_lease_was_revoked(server: Server) {
         let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
         let (_gate, closed) = watch::channel(false);

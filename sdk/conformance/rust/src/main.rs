@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use baton_recipes::{ActiveJob, Config, Error, LeaderEvent, MutexGuard, Settled};
-use baton_recipes::{LossReason, ShardConfig, ShardGroup, shard_of};
+use baton_recipes::{LossReason, Session, ShardConfig, ShardGroup, shard_of};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -79,7 +79,10 @@ impl Driver {
     /// Returns the fields of the command's `done` event.
     async fn execute(self: &Arc<Self>, id: u64, command: Command) -> Result<Value, Failure> {
         match command {
-            Command::Lock(lock) => self.lock(id, lock).await?,
+            Command::Lock(lock) => {
+                let session = self.connection.session().await?;
+                self.lock(id, &session, lock).await?;
+            }
             Command::Acquire { name } => {
                 let guard = self.connection.session().await?.mutex(name).lock().await?;
                 self.works
@@ -129,9 +132,10 @@ impl Driver {
                     .send(Instruction::Nest(Box::pin(async move {
                         let _ = reply.send(nested.await);
                     })));
-                result
-                    .await
-                    .map_err(|_| Failure::new("Lost", "the outer block has ended"))??;
+                let result = result.await;
+                // A worker that was dropped with the outer block stops its handlers in the background.
+                self.works.ended(id).await;
+                result.map_err(|_| Failure::new("Lost", "the outer block has ended"))??;
             }
             Command::Lead { name, value } => self.lead(id, &name, &value).await?,
             Command::Config { prefix } => {
@@ -220,16 +224,20 @@ impl Driver {
         mut fields: Map<String, Value>,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         Box::pin(async move {
+            let session = match outer {
+                Held::Lock(grant) => grant.session().clone(),
+                Held::Shard(shard) => shard.session().clone(),
+                Held::Job(_) => self.connection.session().await?,
+            };
             if let Some(op) = run {
                 fields.insert("op".to_owned(), op.into());
                 let command = serde_json::from_value(Value::Object(fields))
                     .map_err(|error| Failure::new("Other", error))?;
-                return self.execute(id, command).await.map(drop);
+                return match command {
+                    Command::Lock(lock) => self.lock(id, &session, lock).await,
+                    command => self.execute(id, command).await.map(drop),
+                };
             }
-            let session = match outer {
-                Held::Lock(grant) => grant.session().clone(),
-                Held::Job(_) | Held::Shard(_) => self.connection.session().await?,
-            };
             let name = fields["name"].as_str().unwrap_or_default().to_owned();
             Ok(session.mutex(name).run(async |_| ()).await?)
         })
@@ -252,7 +260,7 @@ impl Driver {
             let session = self.connection.session_after_outage().await?;
             match session.election(name.to_owned()).lead(value, term).await {
                 // A candidate ends with its session, and the application starts the next one.
-                Err(Error::Lost(_)) => {}
+                Err(Error::Lost(reason)) if reason != LossReason::Enclosing => {}
                 result => return Err(result?),
             }
         }
@@ -263,8 +271,8 @@ impl Driver {
         let _ = cancellation.wait_for(|cancelled| *cancelled).await;
     }
 
-    async fn lock(&self, id: u64, lock: Lock) -> Result<(), Failure> {
-        let mutex = self.connection.session().await?.mutex(lock.name);
+    async fn lock(&self, id: u64, session: &Session, lock: Lock) -> Result<(), Failure> {
+        let mutex = session.mutex(lock.name);
         let has_started = AtomicBool::new(false);
         let body = |grant| {
             has_started.store(true, Relaxed);
@@ -279,6 +287,11 @@ impl Driver {
                 // The library has one error for a waiter and a holder whose session was closed.
                 Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
                     return Err(connection::closed());
+                }
+                // A hold learns of a revocation before its session does, and the next command needs a new session.
+                Err(error @ Error::Lost(LossReason::Revoked)) => {
+                    session.lost().await;
+                    return Err(error.into());
                 }
                 result => result?,
             }
@@ -355,7 +368,7 @@ impl Driver {
             let worker = worker.stop_timeout(STOP_TIMEOUT).on_settled(report);
             match worker.run(handler.clone(), self.cancelled(id)).await {
                 // A worker ends with its session, and the application starts the next one.
-                Err(Error::Lost(_)) => {}
+                Err(Error::Lost(reason)) if reason != LossReason::Enclosing => {}
                 result => return Ok(result?),
             }
         }

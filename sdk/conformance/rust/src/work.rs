@@ -26,6 +26,8 @@ pub enum Instruction {
 
 /// The handle through which commands reach a work.
 pub struct Handle {
+    /// The command that started the work.
+    id: u64,
     pub held: Held,
     pub instructions: mpsc::UnboundedSender<Instruction>,
     /// The guard of an `acquire`, until its release.
@@ -43,6 +45,7 @@ impl Works {
         let mut works = self.0.lock();
         let number = works.len();
         works.push(Some(Arc::new(Handle {
+            id,
             held: held.clone(),
             instructions: sender,
             guard: Mutex::new(guard),
@@ -74,6 +77,18 @@ impl Works {
     pub fn get(&self, number: usize) -> Arc<Handle> {
         let handle = self.0.lock()[number].clone();
         handle.expect("no command names a work that ended before `close`")
+    }
+
+    /// Waits until the works of command `id` have ended.
+    pub async fn ended(&self, id: u64) {
+        let handles = self.0.lock().clone();
+        for handle in handles {
+            if let Some(handle) = handle
+                && handle.id == id
+            {
+                handle.instructions.closed().await;
+            }
+        }
     }
 
     /// Returns the numbers of the works that are not running.
