@@ -118,8 +118,7 @@ def main() -> int:
     else:
         shutil.rmtree(directory)
     print(f"{suite.passed} passed, {len(suite.failures)} failed")
-    expected = sum(case.scenario not in language.lacks for case in cases for language in plan.languages)
-    return 0 if suite.passed == expected else 1
+    return 0 if suite.passed == len(cases) * len(plan.languages) else 1
 
 
 if __name__ == "__main__":

@@ -20,8 +20,6 @@ class Language:
     interrupts: bool = False
     #: The client starts with a random endpoint instead of the first.
     starts_anywhere: bool = False
-    #: Scenarios whose rules the library does not implement yet. The runner reports them instead of running them.
-    lacks: tuple[int, ...] = ()
     #: The runtime reads the clock through the C library, where libfaketime intercepts it.
     libc_clock: bool = True
 
@@ -32,7 +30,7 @@ LANGUAGES = (
     Language("go", SDK / "go/driver/run", libc_clock=False),
     Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
     Language("java", SDK / "java/driver/run", interrupts=True),
-    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, starts_anywhere=True, lacks=(29, 30, 32, 33)),
+    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, starts_anywhere=True),
 )
 
 #: Holds a lock for as long as a connection lasts. The runner's tests use it to show that the scenarios detect an unsafe client.

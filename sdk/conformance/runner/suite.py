@@ -55,7 +55,7 @@ class Suite:
         return Cluster(parent / "cluster", self._plan.binaries, self._certificates, options)
 
     async def _run_case(self, case: Case, cluster: Cluster) -> None:
-        languages = [each for each in self._plan.languages if case.scenario not in each.lacks]
+        languages = self._plan.languages
         async with self._jobs:
             began = now()
             async with contextlib.AsyncExitStack() as cleanup:
@@ -74,7 +74,6 @@ class Suite:
                     async with asyncio.TaskGroup() as tasks:
                         trials = [tasks.create_task(self._run_trial(case, group, language)) for language in languages]
                     results = [line for trial in trials for line in trial.result()]
-        results += [f"{each.name}: NOT IMPLEMENTED" for each in self._plan.languages if each not in languages]
         self._finished += 1
         verdict = "FAIL" if any(line.startswith("FAILED") for line in results) else "ok"
         progress = f"[{self._finished:2}/{len(self._plan.cases)}] {verdict:4} {case.name} ({now() - began:.0f} s)"
