@@ -153,6 +153,25 @@ async fn an_expired_token_does_not_renew_a_hold_whose_permission_was_revoked() {
 }
 
 #[tokio::test]
+async fn another_user_cannot_acquire_in_a_session() {
+    let (server, session) = start(&[]).await;
+    let other = authenticate(&server.client.channel(), "writer").await;
+    let request = pb::AcquireRequest {
+        session,
+        id: 2,
+        what: Some(pb::acquire_request::What::Lock("k/b".to_owned())),
+        ..pb::AcquireRequest::default()
+    };
+    let acquire = async |token: &str| {
+        server
+            .call::<_, ()>(token, "/baton.v1.Baton/Acquire", request.clone())
+            .await
+    };
+    assert_eq!(reason(acquire(&other).await), Reason::PermissionDenied);
+    acquire(&server.user).await.unwrap();
+}
+
+#[tokio::test]
 async fn only_its_owner_and_root_can_renew_or_close_a_session() {
     let (server, session) = start(&[]).await;
     let other = authenticate(&server.client.channel(), "writer").await;

@@ -58,6 +58,16 @@ pub(super) async fn watch(
     })
 }
 
+pub(super) async fn acquire(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::AcquireRequest>,
+) -> Result<Response<pb::HoldStatus>, RpcError> {
+    binding::authorize(coordinator, &request, request.get_ref().session)?;
+    let response = sessions::acquire(coordinator, &caller, request.into_inner()).await?;
+    Ok(Response::new(response))
+}
+
 pub(super) async fn release(
     coordinator: &Coordinator,
     caller: Caller,
