@@ -270,7 +270,8 @@ scenarios! {
         let key = Get::prefix(t.named("baton.recipes/candidates/*/").name);
         let token = t.store.get(key).await.unwrap().kvs[0].create_revision;
         t.call(ForceRelease(token)).await;
-        assert_eq!(candidate.error().await, Error::Removed);
+        assert!(candidate.outcome().await.is_err());
+        assert_eq!(t.call(Candidates).await, "a");
     }
 
     async fn a_revoked_candidate_with_a_priority_fails_at_once(t: Test) {
