@@ -128,6 +128,32 @@ public final class Client implements AutoCloseable {
                 found.number("max_request_bytes"));
     }
 
+    /** Returns the state of the session. Reads the clock and makes no call. */
+    public SessionState state() {
+        return context.state();
+    }
+
+    /**
+     * Passes each later change of the {@link #state} to a listener, in order. All listeners share one thread, which
+     * neither renews the session nor signals losses. A listener's exception is logged.
+     */
+    public Subscription onState(Consumer<SessionState> listener) {
+        return context.states.subscribe(Objects.requireNonNull(listener, "listener"));
+    }
+
+    /** Like {@link #health(Duration)}, with a timeout of 2 s. */
+    public Health health() {
+        return health(Duration.ofSeconds(2));
+    }
+
+    /**
+     * Checks the session, and reports a failure in the result instead of throwing. Makes no call while a session lives.
+     * Otherwise it tries to open one within the timeout, so that a probe recovers without other traffic.
+     */
+    public Health health(Duration timeout) {
+        return context.health(Clock.after(timeout));
+    }
+
     /** Returns the description of this process that operators see beside its holds. */
     public String label() {
         return context.settings.label();

@@ -52,6 +52,11 @@ final class Clock {
         return deadline == NEVER ? NEVER : deadline - now();
     }
 
+    /** Returns the time until a deadline, or zero once it has passed. */
+    static Duration left(long deadline) {
+        return Duration.ofNanos(Math.max(0, until(deadline)));
+    }
+
     static long millis(long millis) {
         return TimeUnit.MILLISECONDS.toNanos(millis);
     }

@@ -1,5 +1,7 @@
 package baton;
 
+import java.time.Duration;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
@@ -9,6 +11,7 @@ final class Context {
     final Settings settings;
     final Threads threads;
     final Transport transport;
+    final StateTracker states;
     final Shutdown shutdown = new Shutdown(this);
 
     private final ReentrantLock opening = new ReentrantLock();
@@ -22,6 +25,7 @@ final class Context {
         this.settings = settings;
         threads = new Threads(new Supervisor(settings.ttl, this::abortSession));
         transport = new Transport(settings, threads);
+        states = new StateTracker(threads);
     }
 
     private void abortSession() {
@@ -42,7 +46,7 @@ final class Context {
             if (session == null || session.loss() != null) {
                 Call call = Session.openCall(TimeUnit.NANOSECONDS.toMillis(settings.ttl), settings.label(), deadline);
                 checkSessionsOpen();
-                adopt(Session.open(call, transport, threads));
+                adopt(Session.open(call, this));
             }
             return session;
         } finally {
@@ -56,6 +60,37 @@ final class Context {
         }
         checkSessionsOpen();
         session = opened;
+        states.follow(opened);
+    }
+
+    /** Reads the clock, and returns the state. */
+    SessionState state() {
+        if (session != null) {
+            session.loss();
+        }
+        return states.update();
+    }
+
+    Health health(long deadline) {
+        BatonException failure = null;
+        try {
+            if (session == null || session.loss() != null) {
+                shutdown.admit();
+                session(deadline);
+            }
+        } catch (BatonException e) {
+            failure = e;
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            failure = new UnavailableException("the health check was interrupted", "");
+        }
+        SessionState state = state();
+        return switch (state) {
+            case CONNECTED -> new Health(state, Clock.left(session.deadline()), Optional.empty());
+            case AT_RISK -> new Health(state, Clock.left(session.deadline()), Optional.of(transport.unavailable("")));
+            case CLOSED -> new Health(state, Duration.ZERO, Optional.of(new ClosedException("the client is closed")));
+            default -> new Health(state, Duration.ZERO, Optional.of(failure != null ? failure : transport.unavailable("")));
+        };
     }
 
     private synchronized void checkSessionsOpen() {
@@ -68,6 +103,7 @@ final class Context {
     void closeSession(Set<Grant> inUse) {
         synchronized (this) {
             sessionsClosed = true;
+            states.close();
         }
         if (session != null) {
             session.close(inUse);

@@ -25,12 +25,14 @@ final class Session {
     private final long ttl;
     private final Transport transport;
     private final Threads threads;
+    private final StateTracker states;
     private final Map<Long, Member> holds = new ConcurrentHashMap<>();
     private final Set<Member> members = new HashSet<>();
     private final Set<Call> calls = new HashSet<>();
     private final CountDownLatch ended = new CountDownLatch(1);
     private long lastHoldId;
     private long deadline;
+    private long atRiskFrom;
     private LostException loss;
     private boolean revoked;
 
@@ -44,12 +46,13 @@ final class Session {
         default void resumeRelease() {}
     }
 
-    private Session(Json opened, long sentAt, Transport transport, Threads threads) {
-        this.transport = transport;
-        this.threads = threads;
+    private Session(Json opened, long sentAt, Context context) {
+        transport = context.transport;
+        threads = context.threads;
+        states = context.states;
         id = opened.number("session");
         ttl = Clock.millis(opened.number("ttl_ms"));
-        deadline = sentAt + Clock.millis(opened.number("safe_ms"));
+        countFrom(sentAt, opened);
         if (id == 0 || ttl <= 0) {
             throw new BatonException("malformed response: the new session has no ID or no TTL", "");
         }
@@ -61,9 +64,10 @@ final class Session {
         return call;
     }
 
-    static Session open(Call call, Transport transport, Threads threads) throws InterruptedException {
-        Json opened = transport.runInterruptibly(call);
-        Session session = new Session(opened, call.sentAt, transport, threads);
+    static Session open(Call call, Context context) throws InterruptedException {
+        Json opened = context.transport.runInterruptibly(call);
+        Session session = new Session(opened, call.sentAt, context);
+        Threads threads = context.threads;
         session.watchClock();
         threads.create("session", threads.supervised(session::watch)).start();
         // Renewals start last, so that they never run alone.
@@ -84,13 +88,27 @@ final class Session {
         return loss();
     }
 
-    private synchronized long deadline() {
+    synchronized long deadline() {
         return deadline;
+    }
+
+    synchronized SessionState state() {
+        if (loss != null) {
+            return SessionState.LOST;
+        }
+        return Clock.now() < atRiskFrom ? SessionState.CONNECTED : SessionState.AT_RISK;
+    }
+
+    private synchronized long untilNextState() {
+        long untilAtRisk = Clock.until(atRiskFrom);
+        return untilAtRisk > 0 ? untilAtRisk : Clock.until(deadline);
     }
 
     private void watchClock() {
         if (loss() == null) {
-            threads.schedule(Math.min(Clock.until(deadline()), CLOCK_CHECK_INTERVAL), this::watchClock);
+            long delay = Math.min(untilNextState(), CLOCK_CHECK_INTERVAL);
+            states.update();
+            threads.schedule(delay, this::watchClock);
         }
     }
 
@@ -102,8 +120,9 @@ final class Session {
             call.lane = Call.Lane.URGENT;
             call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
             try {
-                long safe = Clock.millis(run(call).number("safe_ms"));
-                extend(call.sentAt + safe);
+                Json renewed = run(call);
+                extend(call.sentAt, renewed);
+                states.update();
                 due = call.sentAt + ttl / 3;
             } catch (BatonException e) {
                 report("cannot renew the session", e);
@@ -114,10 +133,17 @@ final class Session {
         signalLoss();
     }
 
-    private synchronized void extend(long newDeadline) {
+    private synchronized void extend(long sentAt, Json renewed) {
         if (Clock.nowWithSuspend() < deadline) {
-            deadline = Math.max(deadline, newDeadline);
+            countFrom(sentAt, renewed);
         }
+    }
+
+    /** Applies the response to a successful attempt to open or renew. */
+    private void countFrom(long sentAt, Json response) {
+        long safe = Clock.millis(response.number("safe_ms"));
+        deadline = Math.max(deadline, sentAt + safe);
+        atRiskFrom = sentAt + safe / 2;
     }
 
     private void watch() {
@@ -292,6 +318,7 @@ final class Session {
             closeIfUnused();
         }
         members().forEach(member -> member.lose(cause));
+        states.update();
     }
 
     private void closeIfUnused() {

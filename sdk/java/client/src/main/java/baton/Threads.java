@@ -26,6 +26,7 @@ final class Threads {
             new ScheduledThreadPoolExecutor(1, new ThreadPoolExecutor.DiscardPolicy());
     private final ExecutorService background = pool("background", 1);
     private final ExecutorService callbacks = pool("callbacks", 1);
+    private final ExecutorService listeners = pool("listeners", 1);
 
     Threads(Supervisor supervisor) {
         this.supervisor = supervisor;
@@ -83,10 +84,25 @@ final class Threads {
         callbacks.execute(supervised(() -> future.complete(value)));
     }
 
+    /** Calls listeners and hooks in order, in a thread of their own, so that a slow one delays no loss signal. */
+    void report(Runnable listener) {
+        listeners.execute(() -> shielded(listener));
+    }
+
+    /** Calls a listener or a hook, and logs its failure. */
+    static void shielded(Runnable listener) {
+        try {
+            listener.run();
+        } catch (Throwable e) {
+            LOG.log(System.Logger.Level.ERROR, "a state listener or a hook has failed", e);
+        }
+    }
+
     void close(boolean join) {
         timer.shutdownNow();
         background.shutdown();
         callbacks.shutdown();
+        listeners.shutdown();
         long deadline = Clock.after(join ? JOIN_TIMEOUT : 0);
         threads.forEach(thread -> join(thread, deadline));
     }
