@@ -16,6 +16,8 @@ import java.util.Optional;
 public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     final Context context;
     final Json request;
+    /** In nanoseconds, or 0 for none. */
+    final long maxHold;
 
     private final boolean nested;
 
@@ -42,15 +44,29 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         void run(Hold hold) throws E, InterruptedException;
     }
 
-    Acquirable(Context context, Json request, boolean nested) {
+    Acquirable(Context context, Json request, boolean nested, long maxHold) {
         this.context = context;
         this.request = request;
         this.nested = nested;
+        this.maxHold = maxHold;
+    }
+
+    /**
+     * Returns a view whose holds are lost with {@link LostException.Code#TIME_LIMIT} this long after the grant. One
+     * {@linkplain Client.Builder#stopMargin stop margin} later, the client releases such a hold <b>even if its work is
+     * still running</b>. Holds that are nested in it only get the loss signal.
+     */
+    public Acquirable maxHold(Duration limit) {
+        return new Acquirable(context, request, nested, maxHoldNanos(limit));
+    }
+
+    static long maxHoldNanos(Duration limit) {
+        return Clock.millis(Arguments.positiveMillis("maxHold", limit));
     }
 
     /** Returns a view whose holds belong to no thread, for handing them to other threads or to asynchronous code. */
     public final Acquirable detached() {
-        return new Acquirable(context, request, false);
+        return new Acquirable(context, request, false, maxHold);
     }
 
     /** Waits for the resource without a timeout. Once the request has reached the cluster, it outlasts an outage. */
@@ -109,7 +125,7 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     }
 
     private Hold acquireUntil(long deadline) throws InterruptedException {
-        return new Acquisition(context, request, nested, deadline).run();
+        return new Acquisition(context, request, nested, maxHold, deadline).run();
     }
 
     static <E extends Exception> Computation<Void, E> withoutResult(Action<E> work) {

@@ -5,15 +5,17 @@ final class Acquisition {
     private final Context context;
     private final Json request;
     private final boolean nested;
+    private final long maxHold;
     private final long deadline;
     private final boolean noWait;
     private long callDeadline;
 
     /** Prepares a request that waits until {@code deadline}, or only tries if that has passed. */
-    Acquisition(Context context, Json request, boolean nested, long deadline) {
+    Acquisition(Context context, Json request, boolean nested, long maxHold, long deadline) {
         this.context = context;
         this.request = request;
         this.nested = nested;
+        this.maxHold = maxHold;
         this.deadline = deadline;
         noWait = Clock.until(deadline) <= 0;
         callDeadline = context.transport.firstResponseDeadline(deadline);
@@ -83,6 +85,7 @@ final class Acquisition {
                 hold.own();
             }
             hold.check();
+            hold.begin(maxHold);
             handedOver = true;
             return true;
         } catch (BatonException e) {

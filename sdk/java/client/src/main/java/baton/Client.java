@@ -45,18 +45,18 @@ public final class Client implements AutoCloseable {
 
     /** Returns a lock. With further names, each hold covers all of these locks or none. */
     public DistributedLock lock(String name, String... also) {
-        return new DistributedLock(context, named("lock", name).with("also", List.of(also)), ownedLocks);
+        return new DistributedLock(context, named("lock", name).with("also", List.of(also)), 0, ownedLocks);
     }
 
     /** Returns a semaphore. {@code limit} applies only if the semaphore has no limit yet. */
     public DistributedSemaphore semaphore(String name, int limit) {
         return new DistributedSemaphore(
-                context, named("semaphore", name).with("limit", Arguments.positive("limit", limit)));
+                context, named("semaphore", name).with("limit", Arguments.positive("limit", limit)), 0);
     }
 
     /** Returns a leader election. */
     public Election election(String name) {
-        return new Election(context, name);
+        return new Election(context, name, 0);
     }
 
     /** Returns a job queue. */
@@ -207,6 +207,16 @@ public final class Client implements AutoCloseable {
         /** Sets how long holds outlive a crash of this process. The variable is BATON_TTL, and the default is 10 s. */
         public Builder ttl(Duration ttl) {
             given.ttl = ttl;
+            return this;
+        }
+
+        /**
+         * Sets the minimum time between the loss signal and the moment when the server can expire the session. It must
+         * be at most half of the TTL. The variable is BATON_STOP_MARGIN. The default, and the least that takes effect,
+         * is the server's margin: a tenth of the TTL.
+         */
+        public Builder stopMargin(Duration margin) {
+            given.stopMargin = margin;
             return this;
         }
 

@@ -1,5 +1,6 @@
 package baton;
 
+import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReadWriteLock;
@@ -8,9 +9,14 @@ import java.util.concurrent.locks.ReadWriteLock;
 public final class DistributedLock extends Acquirable {
     private final ThreadLocal<Map<String, ReentrantView.Entry>> owned;
 
-    DistributedLock(Context context, Json request, ThreadLocal<Map<String, ReentrantView.Entry>> owned) {
-        super(context, request, true);
+    DistributedLock(Context context, Json request, long maxHold, ThreadLocal<Map<String, ReentrantView.Entry>> owned) {
+        super(context, request, true, maxHold);
         this.owned = owned;
+    }
+
+    @Override
+    public DistributedLock maxHold(Duration limit) {
+        return new DistributedLock(context, request, maxHoldNanos(limit), owned);
     }
 
     /** Returns the read lock, which any number of clients hold together while none holds the exclusive lock. */
@@ -20,7 +26,7 @@ public final class DistributedLock extends Acquirable {
 
     /** Returns a view whose holders and waiters publish {@code value} to other clients. */
     public DistributedLock withValue(String value) {
-        return new DistributedLock(context, request.copy().with("value", value), owned);
+        return new DistributedLock(context, request.copy().with("value", value), maxHold, owned);
     }
 
     /**
@@ -43,7 +49,7 @@ public final class DistributedLock extends Acquirable {
     }
 
     private DistributedLock inMode(boolean shared) {
-        return new DistributedLock(context, request.copy().with("read", shared), owned);
+        return new DistributedLock(context, request.copy().with("read", shared), maxHold, owned);
     }
 
     private record Pair(Lock readLock, Lock writeLock) implements ReadWriteLock {}

@@ -1,15 +1,22 @@
 package baton;
 
+import java.time.Duration;
+
 /** A counting semaphore. Each hold has one permit, unless it comes from {@link #permits}. */
 public final class DistributedSemaphore extends Acquirable {
-    DistributedSemaphore(Context context, Json request) {
-        super(context, request, true);
+    DistributedSemaphore(Context context, Json request, long maxHold) {
+        super(context, request, true, maxHold);
+    }
+
+    @Override
+    public DistributedSemaphore maxHold(Duration limit) {
+        return new DistributedSemaphore(context, request, maxHoldNanos(limit));
     }
 
     /** Returns a view that acquires several permits at once. More than the limit throws {@link ConflictException}. */
     public DistributedSemaphore permits(int permits) {
         return new DistributedSemaphore(
-                context, request.copy().with("permits", Arguments.positive("permits", permits)));
+                context, request.copy().with("permits", Arguments.positive("permits", permits)), maxHold);
     }
 
     /** Changes the total number of permits for all clients. Lowering it revokes no permit that is held. */

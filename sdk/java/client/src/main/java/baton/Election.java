@@ -1,5 +1,6 @@
 package baton;
 
+import java.time.Duration;
 import java.util.Optional;
 import java.util.function.Consumer;
 
@@ -7,6 +8,7 @@ import java.util.function.Consumer;
 public final class Election {
     private final Context context;
     private final String name;
+    private final long maxHold;
 
     /**
      * The leader of one term.
@@ -17,14 +19,20 @@ public final class Election {
      */
     public record Leader(long token, String value, String label) {}
 
-    Election(Context context, String name) {
+    Election(Context context, String name, long maxHold) {
         this.context = context;
         this.name = name;
+        this.maxHold = maxHold;
+    }
+
+    /** Returns a view whose terms have a {@linkplain Acquirable#maxHold maximum hold time}. */
+    public Election maxHold(Duration limit) {
+        return new Election(context, name, Acquirable.maxHoldNanos(limit));
     }
 
     /** Returns a candidacy for one term, such as {@code campaign(address).acquire()}. */
     public Acquirable campaign(String value) {
-        return new Acquirable(context, Json.of("election", name).with("value", value), true);
+        return new Acquirable(context, Json.of("election", name).with("value", value), true, maxHold);
     }
 
     /**

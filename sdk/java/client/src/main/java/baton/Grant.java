@@ -1,6 +1,8 @@
 package baton;
 
+import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 
 /** Something that the client's session holds, and can lose: a {@link Hold} or a {@link Job}. */
 public abstract sealed class Grant permits Hold, Job {
@@ -16,6 +18,7 @@ public abstract sealed class Grant permits Hold, Job {
     private boolean whenLostQueued;
     private boolean ended;
     private volatile RunningWork work;
+    private volatile long timeLimit = Clock.NEVER;
     private Thread working;
     private boolean interruptSent;
 
@@ -50,6 +53,25 @@ public abstract sealed class Grant permits Hold, Job {
     }
 
     /**
+     * Returns the time until the loss signal unless a renewal succeeds, or zero after a loss or a release. A maximum
+     * hold time or a job's time limit caps it, also that of an enclosing hold or job.
+     */
+    public final Duration timeLeft() {
+        if (!isHeld()) {
+            return Duration.ZERO;
+        }
+        return Clock.left(scope.enclosing().stream()
+                .filter(outer -> outer.grant != null)
+                .mapToLong(outer -> outer.grant.deadline())
+                .reduce(deadline(), Math::min));
+    }
+
+    /** Returns the earliest deadline that {@link #readClock} checks. */
+    long deadline() {
+        return Math.min(session.deadline(), timeLimit);
+    }
+
+    /**
      * Returns a future that completes with the cause of a loss, and never after a regular release. Its dependent
      * actions share one thread with the client's other signals, so they should not block.
      */
@@ -76,7 +98,23 @@ public abstract sealed class Grant permits Hold, Job {
         if (cause != null) {
             lose(cause);
         }
+        if (Clock.until(timeLimit) <= 0) {
+            exceedLimit();
+        }
     }
+
+    /** Starts the time limit, and returns its timer. */
+    final Future<?> limitTo(long nanos) {
+        timeLimit = Clock.after(nanos);
+        return context.threads.schedule(nanos, this::readClock);
+    }
+
+    final boolean hasLimit() {
+        return timeLimit != Clock.NEVER;
+    }
+
+    /** Signals the loss after the time limit. Idempotent. */
+    abstract void exceedLimit();
 
     final LostException knownLoss() {
         synchronized (monitor) {

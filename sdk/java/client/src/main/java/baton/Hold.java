@@ -4,6 +4,7 @@ import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 
@@ -43,6 +44,8 @@ public final class Hold extends Grant implements AutoCloseable {
     private boolean granted;
     private boolean exceedsLimit;
     private boolean streamed;
+    private boolean overdue;
+    private volatile Future<?> limitTimer;
     private volatile String warning = "";
     private volatile boolean releaseFailed;
     private volatile boolean draining;
@@ -59,6 +62,39 @@ public final class Hold extends Grant implements AutoCloseable {
         super.readClock();
         if (shard != null) {
             shard.expire(Clock.now());
+        }
+    }
+
+    @Override
+    long deadline() {
+        return shard == null ? super.deadline() : Math.min(super.deadline(), shard.deadline());
+    }
+
+    /** Starts the maximum hold time, unless it is 0. */
+    void begin(long maxHold) {
+        if (maxHold != 0) {
+            limitTimer = limitTo(maxHold);
+        }
+    }
+
+    @Override
+    void exceedLimit() {
+        lose(new LostException(LostException.Code.TIME_LIMIT, "it exceeded its maximum hold time"));
+        synchronized (monitor) {
+            if (overdue || hasEnded()) {
+                return;
+            }
+            context.threads.schedule(session.stopMargin, this::evict);
+            overdue = true;
+        }
+        Threads.LOG.log(Level.WARNING, this + " exceeded its maximum hold time, and is released after the stop margin");
+    }
+
+    /** Releases the hold under work that may be hung. The scope remains, so that nested work keeps failing. */
+    private void evict() {
+        if (!hasEnded()) {
+            session.releaseLater(id());
+            session.removeHold(id());
         }
     }
 
@@ -217,6 +253,9 @@ public final class Hold extends Grant implements AutoCloseable {
     /** Drops a hold without a call, because the server has refused it or its release is taken care of. */
     void discard() {
         end();
+        if (limitTimer != null) {
+            limitTimer.cancel(false);
+        }
         session.removeHold(id());
         finish();
     }

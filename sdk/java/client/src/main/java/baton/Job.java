@@ -4,14 +4,12 @@ import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Future;
 
 /** A job that a worker has claimed. A loss interrupts its handler. */
 public final class Job extends Grant {
     private final Json fields;
     private final String queue;
     private final Map<String, Json> results = new ConcurrentHashMap<>();
-    private volatile long timeLimit = Clock.NEVER;
 
     private final Session.Member member = this::lose;
 
@@ -98,17 +96,8 @@ public final class Job extends Grant {
         return Json.of("queue", queue).with("id", id()).with("fencing_token", token());
     }
 
-    /** Starts the time limit, and returns its timer. */
-    Future<?> limitTo(long nanos) {
-        timeLimit = Clock.after(nanos);
-        return context.threads.schedule(nanos, this::readClock);
-    }
-
     @Override
-    void readClock() {
-        super.readClock();
-        if (Clock.until(timeLimit) <= 0) {
-            lose(new LostException(LostException.Code.TIME_LIMIT, "the job exceeded its time limit"));
-        }
+    void exceedLimit() {
+        lose(new LostException(LostException.Code.TIME_LIMIT, "the job exceeded its time limit"));
     }
 }

@@ -16,7 +16,7 @@ public final class LostException extends BatonException {
         RELEASED,
         /** Another registration has replaced this one, or a client has removed it. */
         REPLACED,
-        /** The job has reached its time limit. */
+        /** The job has reached its time limit, or the hold its maximum hold time. */
         TIME_LIMIT,
         /** The user was deleted or has lost a permission. */
         PERMISSION_DENIED,

@@ -75,8 +75,8 @@ final class Scope {
     private static LostException firstLoss(List<Scope> scopes) {
         Session read = null;
         for (Scope scope : scopes) {
-            // Bare holds have no deadline but their session's, and a thread may have thousands of them.
-            if (scope.grant != null && (scope.callback || scope.grant.session != read)) {
+            // Most bare holds have no deadline but their session's, and a thread may have thousands of them.
+            if (scope.grant != null && (scope.callback || scope.grant.hasLimit() || scope.grant.session != read)) {
                 read = scope.grant.session;
                 scope.grant.readClock();
             }

@@ -21,8 +21,11 @@ final class Session {
 
     final long id;
     final Claims claims = new Claims();
+    /** Time between the deadline and the earliest expiry on the server. */
+    final long stopMargin;
 
     private final long ttl;
+    private final long renewalInterval;
     private final Transport transport;
     private final Threads threads;
     private final StateTracker states;
@@ -52,10 +55,13 @@ final class Session {
         states = context.states;
         id = opened.number("session");
         ttl = Clock.millis(opened.number("ttl_ms"));
-        countFrom(sentAt, opened);
+        long safe = Clock.millis(opened.number("safe_ms"));
         if (id == 0 || ttl <= 0) {
             throw new BatonException("malformed response: the new session has no ID or no TTL", "");
         }
+        stopMargin = Math.max(context.settings.stopMargin, ttl - safe);
+        renewalInterval = (long) (ttl / 3 * Math.min(1, (double) (ttl - stopMargin) / safe));
+        countFrom(sentAt, opened);
     }
 
     static Call openCall(long ttlMillis, String label, long deadline) {
@@ -113,7 +119,7 @@ final class Session {
     }
 
     private void renew(long openedAt) {
-        long due = openedAt + ttl / 3;
+        long due = openedAt + renewalInterval;
         while (!awaitEnd(due)) {
             members().forEach(Member::resumeRelease);
             Call call = new Call("/v1/session/renew", request(), deadline());
@@ -123,7 +129,7 @@ final class Session {
                 Json renewed = run(call);
                 extend(call.sentAt, renewed);
                 states.update();
-                due = call.sentAt + ttl / 3;
+                due = call.sentAt + renewalInterval;
             } catch (BatonException e) {
                 report("cannot renew the session", e);
                 due = Clock.after(ttl / 10);
@@ -141,7 +147,7 @@ final class Session {
 
     /** Applies the response to a successful attempt to open or renew. */
     private void countFrom(long sentAt, Json response) {
-        long safe = Clock.millis(response.number("safe_ms"));
+        long safe = Math.min(Clock.millis(response.number("safe_ms")), ttl - stopMargin);
         deadline = Math.max(deadline, sentAt + safe);
         atRiskFrom = sentAt + safe / 2;
     }

@@ -27,6 +27,8 @@ final class Settings {
     final long timeout;
     final long ttl;
     final long closeTimeout;
+    /** 0 selects the server's margin. */
+    final long stopMargin;
 
     private String label;
 
@@ -46,6 +48,7 @@ final class Settings {
         Duration timeout;
         Duration ttl;
         Duration closeTimeout;
+        Duration stopMargin;
         String label;
     }
 
@@ -94,6 +97,12 @@ final class Settings {
         Duration closing =
                 or(given.closeTimeout, () -> env.duration("BATON_CLOSE_TIMEOUT", true), Duration.ofSeconds(30));
         closeTimeout = Clock.millis(Arguments.millis("closeTimeout", closing));
+        Duration margin = or(given.stopMargin, () -> env.duration("BATON_STOP_MARGIN", true), Duration.ZERO);
+        stopMargin = Clock.millis(Arguments.millis("stopMargin", margin));
+        if (stopMargin > ttl / 2) {
+            throw new InvalidException("invalid " + (given.stopMargin == null ? "BATON_STOP_MARGIN " : "stopMargin ")
+                    + margin + ": must be at most half of the TTL " + Duration.ofNanos(ttl) + "; raise the TTL");
+        }
         label = or(given.label, () -> env.text("BATON_LABEL"), null);
     }
 

@@ -56,6 +56,17 @@ public final class Shard {
         }
     }
 
+    /** Returns the time until the loss signal unless the ownership is extended, like {@link Grant#timeLeft}. */
+    public Duration timeLeft() {
+        return hold.timeLeft();
+    }
+
+    long deadline() {
+        synchronized (hold.monitor) {
+            return deadline;
+        }
+    }
+
     /** Waits for a handoff or a loss, and returns false if the timeout passes first. */
     public boolean awaitStop(Duration timeout) throws InterruptedException {
         return awaitStop(Clock.after(timeout));
