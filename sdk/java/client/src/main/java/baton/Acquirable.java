@@ -140,8 +140,9 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
             hold.beginWork();
             try {
                 return work.call(hold);
-            } catch (InterruptedException e) {
-                if (hold.loss() != null) {
+            } catch (Throwable e) {
+                hold.failure = e;
+                if (e instanceof InterruptedException && hold.loss() != null) {
                     throw hold.knownLoss().about(hold);
                 }
                 throw e;

@@ -22,6 +22,32 @@ final class Acquisition {
     }
 
     Hold run() throws InterruptedException {
+        Observation observation = Hold.observe(context, Hook.Kind.ACQUIRE, request, 0);
+        Hold hold = null;
+        try {
+            hold = acquire();
+            observation.end(Hook.Outcome.OK, null);
+            hold.begin(maxHold);
+            return hold;
+        } catch (Throwable e) {
+            if (hold != null) {
+                hold.release(Transport.SHORT);
+            }
+            observation.end(outcomeOf(e), e);
+            throw e;
+        }
+    }
+
+    private static Hook.Outcome outcomeOf(Throwable error) {
+        if (error instanceof BusyException) {
+            return Hook.Outcome.BUSY;
+        } else if (error instanceof InterruptedException || error instanceof ClosedException) {
+            return Hook.Outcome.CANCELLED;
+        }
+        return error instanceof LostException ? Hook.Outcome.LOST : Hook.Outcome.ERROR;
+    }
+
+    private Hold acquire() throws InterruptedException {
         try {
             while (true) {
                 checkAllowed();
@@ -85,7 +111,6 @@ final class Acquisition {
                 hold.own();
             }
             hold.check();
-            hold.begin(maxHold);
             handedOver = true;
             return true;
         } catch (BatonException e) {

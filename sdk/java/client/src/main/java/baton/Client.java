@@ -285,6 +285,12 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
+        /** Adds a hook. Hooks are called in the order in which they were added. */
+        public Builder hook(Hook hook) {
+            given.hooks.add(Objects.requireNonNull(hook, "hook"));
+            return this;
+        }
+
         /** Reads the variables from this map instead of the process's environment. */
         public Builder environment(Map<String, String> variables) {
             given.environment = Map.copyOf(variables);

@@ -26,6 +26,7 @@ final class Context {
         threads = new Threads(new Supervisor(settings.ttl, this::abortSession));
         transport = new Transport(settings, threads);
         states = new StateTracker(threads);
+        settings.hooks.forEach(hook -> states.subscribe(hook::onState));
     }
 
     private void abortSession() {

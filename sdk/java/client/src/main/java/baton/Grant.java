@@ -26,7 +26,7 @@ public abstract sealed class Grant permits Hold, Job {
         this.context = context;
         this.session = session;
         this.description = description;
-        scope = new Scope(context, description, this, this::dismiss);
+        scope = new Scope(context, description, this, this::signalLoss);
     }
 
     /** Returns the fencing token, which is greater than that of every earlier exclusive holder. */
@@ -127,6 +127,11 @@ public abstract sealed class Grant permits Hold, Job {
         if (!hasEnded()) {
             scope.lose(cause);
         }
+    }
+
+    /** Receives the loss of this grant's scope. It must not block, and may be called more than once. */
+    void signalLoss(LostException cause) {
+        dismiss(cause);
     }
 
     /** Tells the work to stop, without affecting nested holds. If a call fails halfway, the next one completes it. */

@@ -15,6 +15,8 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** The shard whose ownership this hold stands for, or null. */
     final Shard shard;
+    /** What the hold's callback has thrown, or null. */
+    volatile Throwable failure;
 
     private final Json request;
     private final CompletableFuture<String> releaseRequested = new CompletableFuture<>();
@@ -46,6 +48,7 @@ public final class Hold extends Grant implements AutoCloseable {
     private boolean streamed;
     private boolean overdue;
     private volatile Future<?> limitTimer;
+    private volatile Observation observation = Observation.NONE;
     private volatile String warning = "";
     private volatile boolean releaseFailed;
     private volatile boolean draining;
@@ -70,10 +73,45 @@ public final class Hold extends Grant implements AutoCloseable {
         return shard == null ? super.deadline() : Math.min(super.deadline(), shard.deadline());
     }
 
-    /** Starts the maximum hold time, unless it is 0. */
+    /** Starts the maximum hold time, unless it is 0, and tells the hooks. */
     void begin(long maxHold) {
         if (maxHold != 0) {
             limitTimer = limitTo(maxHold);
+        }
+        observation = observe(context, Hook.Kind.HOLD, request, token());
+        reportLoss();
+    }
+
+    static Observation observe(Context context, Hook.Kind kind, Json request, long token) {
+        List<Hook> hooks = context.settings.hooks;
+        if (hooks.isEmpty()) {
+            return Observation.NONE;
+        }
+        String resource = kindOf(request);
+        return Observation.start(hooks, new Hook.Operation(kind, resource, request.text(resource), token, ""));
+    }
+
+    @Override
+    void signalLoss(LostException cause) {
+        super.signalLoss(cause);
+        reportLoss();
+    }
+
+    /** Does not wait for the release, because a lost hold may never be closed. */
+    private void reportLoss() {
+        if (observation != Observation.NONE && knownLoss() != null) {
+            Hook.Outcome outcome = context.states.isClosed() ? Hook.Outcome.CANCELLED : Hook.Outcome.LOST;
+            observation.endLater(context.threads, outcome, knownLoss().about(this));
+        }
+    }
+
+    private void reportRelease() {
+        LostException cause = knownLoss();
+        if (cause != null) {
+            // A stopping candidate dismisses its work without a loss of the scope.
+            observation.end(scope.loss() == null ? Hook.Outcome.CANCELLED : Hook.Outcome.LOST, cause);
+        } else {
+            observation.end(failure == null ? Hook.Outcome.OK : Hook.Outcome.ERROR, failure);
         }
     }
 
@@ -257,6 +295,7 @@ public final class Hold extends Grant implements AutoCloseable {
             limitTimer.cancel(false);
         }
         session.removeHold(id());
+        reportRelease();
         finish();
     }
 

@@ -87,6 +87,13 @@ public final class Job extends Grant {
         finish();
     }
 
+    Observation observe() {
+        List<Hook> hooks = context.settings.hooks;
+        return hooks.isEmpty()
+                ? Observation.NONE
+                : Observation.start(hooks, new Hook.Operation(Hook.Kind.JOB, "queue", queue, token(), id()));
+    }
+
     List<Json> results() {
         return List.copyOf(results.values());
     }

@@ -24,19 +24,31 @@ final class JobRunner {
 
     /** Runs a job. An {@code attempts} of 0 selects the queue's policy, and a {@code timeLimit} of 0 means none. */
     void run(Job job, int attempts, long timeLimit) {
-        Throwable failure = handle(job, timeLimit);
+        Observation observation = job.observe();
+        try {
+            settle(job, attempts, handle(job, timeLimit), observation);
+        } catch (Throwable e) {
+            observation.end(Hook.Outcome.ERROR, e);
+            throw e;
+        }
+    }
+
+    private void settle(Job job, int attempts, Throwable failure, Observation observation) {
         job.end();
         LostException loss = job.knownLoss();
         if (loss == STOPPING && failure != null || task.isLost() && job.session.loss() == null) {
             giveBack(job);
+            observation.end(task.isLost() ? Hook.Outcome.LOST : Hook.Outcome.CANCELLED, loss);
         } else if (loss != null && loss != STOPPING) {
             if (loss.code() == LostException.Code.TIME_LIMIT) {
                 fail(job, attempts, loss);
             }
             report(loss.about(job));
+            observation.end(Hook.Outcome.LOST, loss);
         } else if (failure != null) {
             fail(job, attempts, failure);
             report(failure);
+            observation.end(Hook.Outcome.ERROR, failure);
         } else {
             BatonException refusal =
                     send(job, "/v1/queue/acknowledge", job.claim().with("results", job.results()));
@@ -45,6 +57,8 @@ final class JobRunner {
                 // A quota or a write guard can refuse the results. The job must not stay claimed.
                 fail(job, attempts, refusal);
             }
+            Hook.Outcome refused = refusal instanceof LostException ? Hook.Outcome.LOST : Hook.Outcome.ERROR;
+            observation.end(refusal == null ? Hook.Outcome.OK : refused, refusal);
         }
     }
 

@@ -9,6 +9,7 @@ import java.net.UnknownHostException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
@@ -19,6 +20,7 @@ import javax.net.ssl.SSLContext;
 /** The validated configuration of a client. Times are in nanoseconds, and optional values are null if unset. */
 final class Settings {
     final List<Endpoint> endpoints;
+    final List<Hook> hooks;
     final Tls tls;
     final String user;
     final String password;
@@ -34,6 +36,7 @@ final class Settings {
 
     /** The settings that the application has passed. Null selects the environment, and then the default. */
     static final class Explicit {
+        final List<Hook> hooks = new ArrayList<>();
         Map<String, String> environment = System.getenv();
         List<String> endpoints;
         Path caCert;
@@ -54,6 +57,7 @@ final class Settings {
 
     Settings(Explicit given) {
         Environment env = new Environment(given.environment);
+        hooks = List.copyOf(given.hooks);
         tls = new Tls(
                 or(given.caCert, () -> env.text(env.find("CACERT")).map(Path::of), null),
                 or(given.cert, () -> env.text(env.find("CERT")).map(Path::of), null),

@@ -9,7 +9,7 @@ final class StateTracker {
     private final Threads threads;
     private final List<Consumer<SessionState>> listeners = new CopyOnWriteArrayList<>();
     private Session session;
-    private SessionState state = SessionState.IDLE;
+    private volatile SessionState state = SessionState.IDLE;
 
     StateTracker(Threads threads) {
         this.threads = threads;
@@ -40,6 +40,10 @@ final class StateTracker {
     synchronized void close() {
         session = null;
         moveTo(SessionState.CLOSED);
+    }
+
+    boolean isClosed() {
+        return state == SessionState.CLOSED;
     }
 
     private void moveTo(SessionState next) {
