@@ -119,6 +119,8 @@ class Request:
     # Called with the cause when a stream breaks, before it is reopened.
     on_break: Callable[[str], object] | None = None
     keepalive: float = KEEPALIVE
+    # Further messages of a bidirectional stream, sent after the body.
+    trailer: bytes = b""
     # Number of attempts that were sent and may have taken effect.
     in_doubt: int = 0
     timeouts: int = 0
@@ -180,7 +182,7 @@ class Transport:
         if self._closed.is_set():
             raise Closed("the client is closed")
         try:
-            body = json.dumps(request.body, allow_nan=False).encode()
+            body = json.dumps(request.body, allow_nan=False).encode() + request.trailer
         except (TypeError, ValueError) as error:
             raise Invalid(f"invalid argument for {request.path}: {error}") from None
         try:
