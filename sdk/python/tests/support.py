@@ -131,6 +131,7 @@ class Seen:
     path: str
     headers: dict
     body: dict
+    trailer: str
 
 
 class Mock:
@@ -153,8 +154,8 @@ class Mock:
                 mock.connections.discard(self.connection)
 
             def do_POST(self):
-                body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-                request = Seen(self.path.partition("?")[0], dict(self.headers), body)
+                body, _, trailer = self.rfile.read(int(self.headers["Content-Length"])).decode().partition("\n")
+                request = Seen(self.path.partition("?")[0], dict(self.headers), json.loads(body), trailer)
                 mock.requests.append(request)
                 self.close_connection = not mock.respond(request, self.wfile)
 
@@ -225,7 +226,7 @@ class Proxy(Mock):
     def _relay(self, request):
         headers = {name: value for name, value in request.headers.items() if name != "Content-Length"}
         with connect(self._upstream) as connection:
-            connection.request("POST", request.path, json.dumps(request.body), headers)
+            connection.request("POST", request.path, json.dumps(request.body) + request.trailer, headers)
             response = connection.getresponse()
             yield b"HTTP/1.1 %d X\r\nTransfer-Encoding: chunked\r\n\r\n" % response.status
             while part := response.read1():

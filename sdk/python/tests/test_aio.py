@@ -199,3 +199,18 @@ def test_hold_acquired_through_wait_for_belongs_to_the_caller(run, name):
 @pytest.mark.parametrize("method", [baton.aio.Client.close, baton.aio.Lock.acquire, baton.aio.Lock.release])
 def test_frameworks_recognize_coroutine_functions(method):
     assert inspect.iscoroutinefunction(method)
+
+
+def test_a_leader_runs_a_task_once_under_a_watch(run, name):
+    async def task(hold):
+        await hold.put(f"fenced-{name}", "x")
+        return "done"
+
+    async def test(client):
+        async with client.election(name).candidate() as candidate, client.kv.watch(f"fenced-{name}") as watch:
+            await candidate.wait_for_leadership(PATIENCE)
+            assert await client.once(name).run(task) == b"done"
+            assert (await watch.__anext__()).value == b"x"
+        assert await client.election(name).leader() is None
+
+    run(test)

@@ -275,3 +275,26 @@ def test_coroutine_function_is_not_a_threaded_handler(client, name):
 
     with pytest.raises(baton.Invalid, match=r"baton\.aio"):
         client.queue(name).worker(handler)
+
+
+def test_a_schedule_can_be_set_paused_resumed_and_deleted(client, name):
+    jobs = client.queue(name)
+    stored = jobs.set_schedule("s", "@yearly", [1], time_zone="Asia/Tokyo", priority=0, missed="ALL", overlap="FORBID")
+    assert (stored.data, stored.priority, stored.missed, stored.overlap) == (b"[1]", 0, "ALL", "FORBID")
+    assert (stored.next_run.month, stored.next_run.day, stored.next_run.hour) == (12, 31, 15)
+    assert jobs.pause_schedule("s").paused
+    assert jobs.resume_schedule("s") == stored
+    assert jobs.delete_schedule("s")
+    assert jobs.schedules() == []
+
+
+def test_schedules_reads_all_pages(proxy, name):
+    def shorten(request):
+        request.body["most"] = 1
+        return proxy.forward(request)
+
+    proxy.rules["/v1/schedule/list"] = shorten
+    with baton.Client(proxy.endpoint) as client:
+        for each in "abc":
+            client.queue(name).set_schedule(each, "@yearly")
+        assert [schedule.name for schedule in client.queue(name).schedules()] == ["a", "b", "c"]

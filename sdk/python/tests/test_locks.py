@@ -261,3 +261,19 @@ def test_observer_follows_proclamations_and_resignation(client, other, name):
             assert other.election(name).leader().token == held.token
         assert next(leaders) is None
     assert list(leaders) == []
+
+
+def test_status_lists_holders_and_waiters(baton_server, client, other, name):
+    with client.semaphore(name, 3, permits=2, value="first") as held:
+        waiter = background(other.semaphore(name, 3, permits=3).acquire)
+        await_line(baton_server, name, 2, "semaphore")
+        status = other.semaphore(name, 3).status()
+    assert waiter.result(PATIENCE)
+    assert [(each.token, each.value, each.permits) for each in status.holders] == [(held.token, "first", 2)]
+    assert ([each.permits for each in status.waiters], status.limit) == ([3], 3)
+
+
+def test_ask_to_release_signals_the_holder(client, other, name):
+    with client.lock(name) as held:
+        assert other.lock(name).ask_to_release("deploying") == 1
+        assert held.release_requested.wait(PATIENCE)

@@ -4,7 +4,7 @@ from . import aio
 from ._core.config import Options
 from ._threaded.client import Client
 from ._threaded.jobs import Job, Queue, Worker
-from ._threaded.locks import Election, Hold, Lock, ReadWriteLock, Semaphore
+from ._threaded.locks import Candidate, Election, Hold, Lock, Once, ReadWriteLock, Semaphore
 from ._threaded.recipes import (
     Barrier,
     Counter,
@@ -16,6 +16,7 @@ from ._threaded.recipes import (
     Registration,
     Service,
     View,
+    Watch,
 )
 from ._threaded.runner import Signal
 from ._threaded.shards import Shard, ShardGroup, ShardWorker
@@ -25,6 +26,8 @@ from .errors import (
     BatonError,
     Busy,
     Closed,
+    ClusterReset,
+    Compacted,
     Conflict,
     Deadlock,
     Denied,
@@ -39,16 +42,34 @@ from .errors import (
     Unavailable,
     Unsupported,
 )
-from .records import Capabilities, DeadJob, Instance, KeyValue, Leader, NewJob, Pushed, QueuePolicy, QueueStats
+from .records import (
+    Capabilities,
+    DeadJob,
+    Instance,
+    KeyEvent,
+    KeyValue,
+    Leader,
+    LockStatus,
+    NewJob,
+    Participant,
+    Pushed,
+    QueuePolicy,
+    QueueStats,
+    Schedule,
+    ScheduleRun,
+)
 from .sharding import ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo, shard_of
 
 __all__ = [
     "Barrier",
     "BatonError",
     "Busy",
+    "Candidate",
     "Capabilities",
     "Client",
     "Closed",
+    "ClusterReset",
+    "Compacted",
     "Conflict",
     "Counter",
     "DeadJob",
@@ -62,17 +83,21 @@ __all__ = [
     "Invalid",
     "Job",
     "JobFailed",
+    "KeyEvent",
     "KeyValue",
     "Keys",
     "Latch",
     "Leader",
     "Lock",
+    "LockStatus",
     "Lost",
     "Membership",
     "NewJob",
     "NotFound",
+    "Once",
     "Options",
     "OutcomeUnknown",
+    "Participant",
     "Pushed",
     "Queue",
     "QueueFull",
@@ -82,6 +107,8 @@ __all__ = [
     "RateLimiter",
     "ReadWriteLock",
     "Registration",
+    "Schedule",
+    "ScheduleRun",
     "Semaphore",
     "Service",
     "Shard",
@@ -96,6 +123,7 @@ __all__ = [
     "Unavailable",
     "Unsupported",
     "View",
+    "Watch",
     "Worker",
     "WorkerOptions",
     "aio",

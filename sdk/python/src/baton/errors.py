@@ -62,6 +62,14 @@ class Conflict(BatonError):
     """The request conflicts with the stored state, such as a semaphore's limit."""
 
 
+class Compacted(Conflict):
+    """Events that a watch has not delivered were compacted. Read the keys again, and start a new watch."""
+
+
+class ClusterReset(Conflict):
+    """The cluster was reset or restored during a watch. Read the keys again, and start a new watch."""
+
+
 class QuotaExceeded(BatonError):
     """A quota or the store's size limit would be exceeded."""
 

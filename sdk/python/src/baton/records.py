@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any, Literal, Union
 
 Data = Union[str, bytes]
@@ -13,6 +14,12 @@ Payload = Union[str, bytes, dict[str, Any], list[Any]]
 """The content of a job. A dict or a list is encoded as JSON."""
 
 Status = Literal["READY", "DRAINING", "FAILING"]
+
+Missed = Literal["SKIP", "LAST", "ALL"]
+"""Which ticks push a job after an outage: the latest if it is at most 30 s late, the latest, or all."""
+
+Overlap = Literal["ALLOW", "FORBID", "SERIALIZE"]
+"""The effect of a tick whose previous job is still queued: a concurrent job, none, or one that runs afterwards."""
 
 
 @dataclass(frozen=True)
@@ -108,3 +115,64 @@ class QueuePolicy:
     capacity: int | None = None
     dead_retention: float | None = None
     concurrency: int | None = None
+
+
+@dataclass(frozen=True)
+class Participant:
+    """A holder or waiter. `permits` is 0 except for a semaphore, and only a waiting candidate can have a `priority`."""
+
+    token: int
+    session: int
+    value: str
+    label: str
+    shared: bool
+    permits: int
+    priority: int | None
+
+
+@dataclass(frozen=True)
+class LockStatus:
+    """The state of a lock, semaphore or election. Waiters are in order of succession. Only a semaphore has a limit."""
+
+    holders: list[Participant]
+    waiters: list[Participant]
+    limit: int | None
+
+
+@dataclass(frozen=True)
+class ScheduleRun:
+    """The outcome of a schedule's tick, such as `QUEUED`, `SUCCEEDED`, `FAILED` or `SKIPPED`."""
+
+    scheduled: datetime
+    job_id: str
+    result: str
+    detail: str
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """A schedule and its status. `problem` says why it cannot run, and `failures` counts since the last success."""
+
+    name: str
+    cron: str
+    data: bytes
+    time_zone: str
+    priority: int | None
+    missed: Missed
+    overlap: Overlap
+    paused: bool
+    next_run: datetime | None
+    last_run: ScheduleRun | None
+    last_success: datetime | None
+    failures: int
+    problem: str
+
+
+@dataclass(frozen=True)
+class KeyEvent:
+    """A change of a key. The events of one transaction share a revision. A deletion has an empty value."""
+
+    type: Literal["PUT", "DELETE"]
+    key: bytes
+    value: bytes
+    revision: int

@@ -7,10 +7,10 @@ import contextlib
 import functools
 import math
 import os
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator
 from typing import Any
 
-from ..errors import BatonError, Busy, Conflict, Lost
+from ..errors import BatonError, Busy, Conflict, Invalid, Lost, Unavailable, Unsupported
 from . import wire
 from .log import log
 from .supervisor import supervise
@@ -141,6 +141,34 @@ class Entry(Tenure):
         self.sent = False
         self._streamed = False
         self._warning = ""
+        self.election = ""
+        # Fires when the release begins.
+        self.released = Signal()
+        # Whether a call of this client is ending the hold, or has ended it. The server reports that as a loss.
+        self.surrendered = False
+        self._withheld: Lost | None = None
+
+    def check(self) -> None:
+        super().check()
+        if self.surrendered:
+            raise Lost("the hold is being released", "RELEASED")
+
+    @contextlib.contextmanager
+    def surrender(self, request: Request) -> Iterator[None]:
+        """Encloses a call that ends the hold. The hold stays valid only if the call certainly had no effect."""
+        self.check()
+        self.surrendered = True
+        try:
+            yield
+        except BaseException as error:
+            self.surrendered = False
+            if isinstance(error, Lost):
+                self.lose(error)
+            elif request.in_doubt:
+                self.lose(Lost(f"{request.path} may have ended the hold", "RELEASED"))
+            elif self._withheld:
+                self.lose(self._withheld)
+            raise
 
     def fences(self) -> list[Entry]:
         """Returns the holds that a fenced write compares: this one, and its session's unreleased enclosing ones."""
@@ -150,12 +178,17 @@ class Entry(Tenure):
 
     def merge(self, status: Json, *, streamed: bool) -> None:
         """Applies a status. Responses and stream events arrive in any order, so the state only moves forward."""
-        self.token = self.token or int(status.get("fencing_token", 0))
-        self.key = self.key or status.get("key", "")
+        # A candidate with a priority gets a new token and key when it is elected.
+        if not self.granted.is_set():
+            self.token = int(status.get("fencing_token", self.token))
+            self.key = status.get("key", self.key)
         if status.get("state") == "LOST":
             loss = wire.loss(status.get("lost", {}))
             self.session.note(loss)
-            self.lose(loss)
+            if self.surrendered:
+                self._withheld = loss
+            else:
+                self.lose(loss)
             return
         if "release_requested" in status:
             self.release_requested._set()
@@ -193,6 +226,8 @@ class Session:
         self._claims: dict[tuple[str, str, int], Tenure] = {}
         self._strays: set[tuple[str, str, int]] = set()
         self._undelivered: list[Entry] = []
+        # The candidacies whose release is not confirmed.
+        self._resigning: set[Entry] = set()
         self._vacated = Signal()
         self._run("deadline timer", self._keep_deadline)
         self._renewal = self._run("renewal", lambda: self._renew(sent))
@@ -275,6 +310,13 @@ class Session:
 
     async def join(self, entry: Entry, body: Json, deadline: float, latest: float, *until: Signal) -> bool:
         """Sends Acquire. Returns False if the entry's ID is stale."""
+        entry.election = body.get("election", "")
+        # The server refuses a candidate with a priority until the session's previous candidacy has been released.
+        while "priority" in body and any(old.election == entry.election for old in self._resigning):
+            if not await wait_any(deadline, self._vacated, self.ended, *until):
+                raise Unavailable(f"cannot release the previous candidacy: {self._transport.describe_failures()}")
+            if any(signal.is_set() for signal in (self.ended, *until)):
+                raise Interrupted
         body = {**body, "session": self.id, "id": str(entry.id)}
         request = Request("/v1/session/acquire", body, deadline=deadline, latest=latest, until=(self.ended, *until))
         request.on_send = lambda: setattr(entry, "sent", True)
@@ -286,6 +328,10 @@ class Session:
                 entry.sent = False
             if error.reason == "STALE_HOLD_ID":
                 return False
+            raise
+        except Invalid as error:
+            if 'unknown field "priority"' in str(error):
+                raise Unsupported("the server does not support priorities; upgrade batond", "UNSUPPORTED") from None
             raise
         except Lost as error:
             self.note(error)
@@ -300,9 +346,12 @@ class Session:
         if self.inherited:
             return
         del self._entries[entry.id]
+        entry.released._set()
         self._vacated._pulse()
         if not entry.sent or self._transport.closed:
             return
+        if entry.election:
+            self._resigning.add(entry)
         delivery = self._run("release", lambda: self._deliver(entry))
         try:
             await wait_any(now() + CLEANUP_TIMEOUT if hurry else math.inf, delivery, self.ended)
@@ -312,7 +361,7 @@ class Session:
             raise
 
     async def _deliver(self, entry: Entry) -> None:
-        if await self._send_release(entry, report=True) or self.error():
+        if await self._send_release(entry, report=not entry.surrendered) or self.error():
             return
         log.warning("the release of the hold with token %d is not confirmed; retrying in the background", entry.token)
         self._undelivered.append(entry)
@@ -341,6 +390,9 @@ class Session:
         else:
             if report and "lost" in response:
                 entry.lose(wire.loss(response["lost"]))
+        if entry in self._resigning:
+            self._resigning.remove(entry)
+            self._vacated._pulse()
         return True
 
     async def _keep_deadline(self) -> None:

@@ -93,3 +93,10 @@ def many(name: str, items: Iterable[T]) -> list[T]:
 
 def put_op(key: Data, value: Data) -> Json:
     return {"request_put": {"key": encode("key", key), "value": encode("value", value)}}
+
+
+def prefix_range(prefix: Data) -> Json:
+    start = to_bytes("prefix", prefix)
+    stem = start.rstrip(b"\xff")
+    end = stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
+    return {"key": encode("prefix", start or b"\0"), "range_end": encode("end", end)}

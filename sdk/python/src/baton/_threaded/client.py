@@ -11,7 +11,7 @@ from .._core.config import Options
 from ..aio._shards import ShardConfig
 from ..records import Capabilities
 from .jobs import Queue
-from .locks import Election, Lock, ReadWriteLock, Semaphore
+from .locks import Election, Lock, Once, ReadWriteLock, Semaphore
 from .recipes import Barrier, Counter, Group, Keys, Latch, RateLimiter, Service, View
 from .runner import Runner
 from .shards import ShardGroup
@@ -80,6 +80,10 @@ class Client:
     def election(self, name: str) -> Election:
         """Returns an election."""
         return Election(self._run, self._inner.election(name))
+
+    def once(self, name: str) -> Once:
+        """Returns a run-once task."""
+        return Once(self._run, self._inner.once(name))
 
     def queue(self, name: str) -> Queue:
         """Returns a job queue."""

@@ -15,7 +15,7 @@ from .._core import wire
 from .._core.timing import uncancellable
 from ..aio._worker import BaseJob, WorkerOptions
 from ..errors import Invalid, JobFailed
-from ..records import DeadJob, NewJob, Payload, Pushed, QueuePolicy, QueueStats
+from ..records import DeadJob, Missed, NewJob, Overlap, Payload, Pushed, QueuePolicy, QueueStats, Schedule
 from .runner import Runner, Signal, Threads
 
 if TYPE_CHECKING:
@@ -145,6 +145,43 @@ class Queue:
     def cancel(self, job_id: str) -> bool:
         """Deletes a job in any state and returns whether it existed. A running handler is signalled."""
         return self._run(lambda: self._inner.cancel(job_id))
+
+    def set_schedule(
+        self,
+        name: str,
+        cron: str,
+        payload: Payload = "",
+        *,
+        time_zone: str = "",
+        priority: int | None = None,
+        missed: Missed = "SKIP",
+        overlap: Overlap = "ALLOW",
+    ) -> Schedule:
+        """Creates or replaces a schedule, which pushes a job at each tick. A paused schedule stays paused.
+
+        `cron` may start with a field for the seconds. `time_zone` is an IANA name, and defaults to UTC.
+        """
+        return self._run(
+            lambda: self._inner.set_schedule(
+                name, cron, payload, time_zone=time_zone, priority=priority, missed=missed, overlap=overlap
+            )
+        )
+
+    def pause_schedule(self, name: str) -> Schedule:
+        """Suspends a schedule. Ticks that pass meanwhile push no job."""
+        return self._run(lambda: self._inner.pause_schedule(name))
+
+    def resume_schedule(self, name: str) -> Schedule:
+        """Resumes a paused schedule."""
+        return self._run(lambda: self._inner.resume_schedule(name))
+
+    def delete_schedule(self, name: str) -> bool:
+        """Deletes a schedule and returns whether it existed. Its jobs stay in the queue."""
+        return self._run(lambda: self._inner.delete_schedule(name))
+
+    def schedules(self) -> list[Schedule]:
+        """Returns all schedules of the queue with their status."""
+        return self._run(self._inner.schedules)
 
     def worker(self, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]) -> Worker:
         """Starts a worker in the background."""

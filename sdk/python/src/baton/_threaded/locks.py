@@ -12,10 +12,10 @@ from typing import TypeVar
 from .. import aio
 from .._core import wire
 from .._core.claimant import Ticket
-from ..aio._election import recover, win
+from ..aio._election import check_listener, recover, win
 from ..aio._locks import hold_of
 from ..errors import BatonError, Busy, Invalid, Lost
-from ..records import Data, Leader
+from ..records import Data, Leader, LockStatus, Participant
 from .recipes import View
 from .runner import Runner, Signal
 
@@ -73,6 +73,14 @@ class Hold:
     def proclaim(self, value: str) -> None:
         """Changes the value that other clients see for this holder, such as a leader's address."""
         self._run(lambda: self._inner.proclaim(value))
+
+    def hand_over(self, to: Participant | str) -> None:
+        """Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value.
+
+        Stop the leader's work first. Success releases the hold. After `Conflict`, the caller still leads. After
+        `OutcomeUnknown`, the hold is lost.
+        """
+        self._run(lambda: self._inner.hand_over(to))
 
 
 class Lock:
@@ -147,6 +155,14 @@ class Lock:
         """The calling thread's latest hold. Raises `RuntimeError` if it has none."""
         return Hold(self._run, hold_of(self._claimant, threading.get_ident()))
 
+    def status(self) -> LockStatus:
+        """Returns the holders and waiters of all clients."""
+        return self._run(self._inner.status)
+
+    def ask_to_release(self, reason: str = "") -> int:
+        """Fires `release_requested` for the holders, and returns how many were asked."""
+        return self._run(lambda: self._inner.ask_to_release(reason))
+
     def _undo(self, ticket: Ticket) -> Lost | None:
         return self._run(lambda: self._claimant.give_back(ticket)) if ticket.entry else None
 
@@ -191,24 +207,27 @@ class ReadWriteLock:
 
 
 class Election:
-    """An election, in which candidates lead in FIFO order."""
+    """An election, in which candidates lead in order of priority, and then in FIFO order."""
 
     def __init__(self, run: Runner, inner: aio.Election) -> None:
         self._run = run
         self._inner = inner
 
-    def campaign(self, value: str = "", *, timeout: float | None = None) -> Lock:
-        """Returns a lock that stands for one term as the leader. Releasing it resigns."""
-        return Lock(self._run, self._inner.campaign(value, timeout=timeout))
+    def campaign(self, value: str = "", *, timeout: float | None = None, priority: int | None = None) -> Lock:
+        """Returns a lock that stands for one term as the leader. Releasing it resigns.
 
-    def run(self, lead: Callable[[Hold], T], value: str = "") -> T | None:
+        `priority` ranges from 0 (elected first) to 65535. Candidates without one are elected before all others.
+        """
+        return Lock(self._run, self._inner.campaign(value, timeout=timeout, priority=priority))
+
+    def run(self, lead: Callable[[Hold], T], value: str = "", *, priority: int | None = None) -> T | None:
         """Calls `lead` as the leader, in this thread. After a loss, the next campaign starts once `lead` has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
         """
         if inspect.iscoroutinefunction(lead):
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
-        lock = self.campaign(value)
+        lock = self.campaign(value, priority=priority)
         while True:
             ticket = Ticket.for_candidate(threading.get_ident())
             try:
@@ -226,6 +245,26 @@ class Election:
                 lock._undo(ticket)
                 raise
 
+    def candidate(
+        self, value: str = "", *, priority: int | None = None, on_change: Callable[[bool], object] | None = None
+    ) -> Candidate:
+        """Starts a background candidate. `on_change` gets each change of `is_leader`, on the callback thread."""
+        listener, callbacks = check_listener(on_change), self._run.loop.callbacks
+
+        def notify(is_leader: bool) -> None:
+            if listener:
+                callbacks.submit(functools.partial(listener, is_leader))
+
+        return Candidate(self._run, self._inner.candidate(value, priority=priority, on_change=notify))
+
+    def status(self) -> LockStatus:
+        """Returns the leader as the holder, and the other candidates in order of succession."""
+        return self._run(self._inner.status)
+
+    def ask_to_release(self, reason: str = "") -> int:
+        """Fires `release_requested` for the leader. Returns 1, or 0 if there is no leader."""
+        return self._run(lambda: self._inner.ask_to_release(reason))
+
     def leader(self) -> Leader | None:
         """Returns the current leader, if there is one."""
         return self._run(self._inner.leader)
@@ -233,3 +272,75 @@ class Election:
     def observe(self) -> View[Leader | None]:
         """Follows the leader. The view goes back to an earlier term only after a cluster reset or restore."""
         return View(self._run, self._inner.observe())
+
+
+class Candidate:
+    """A campaign that continues after each term until it is closed."""
+
+    def __init__(self, run: Runner, inner: aio.Candidate) -> None:
+        self._run = run
+        self._inner = inner
+        run.start(inner, inner.close)
+
+    @property
+    def leadership(self) -> Hold | None:
+        """The current term, or None while the candidate does not lead."""
+        term = self._inner.leadership
+        return Hold(self._run, term) if term else None
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether the candidate leads. Reads the clock and does no IO."""
+        return self._inner.is_leader
+
+    def wait_for_leadership(self, timeout: float | None = None) -> Hold:
+        """Returns the current or next term. Raises `Busy` after the timeout, or the error that ended the campaign."""
+        return Hold(self._run, self._run(lambda: self._inner.wait_for_leadership(timeout)))
+
+    def resign(self) -> None:
+        """Ends the current term, if any. The candidate then campaigns again."""
+        self._run.clean_up(self._inner.resign)
+
+    def close(self) -> None:
+        """Resigns and stops campaigning. Idempotent."""
+        self._run.clean_up(self._inner.close)
+
+    def __enter__(self) -> Candidate:
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        self.close()
+
+
+class Once:
+    """A task that completes once across all processes."""
+
+    def __init__(self, run: Runner, inner: aio.Once) -> None:
+        self._run = run
+        self._inner = inner
+
+    def run(self, task: Callable[[Hold], Data | None], timeout: float | None = None) -> bytes:
+        """Returns the task's result, and calls `task` under the task's lock unless a result is stored.
+
+        If `task` raises or loses its hold, the next waiter starts over. Raises `Busy` if the wait exceeds the timeout.
+        """
+        if inspect.iscoroutinefunction(task):
+            raise Invalid(f"task {task!r} is a coroutine function: use baton.aio")
+        lock = Lock(self._run, self._inner._lock(timeout))
+        result, began = self._run(self._inner._read)
+        if result is not None:
+            return result
+        with lock as hold:
+            result = self._run(lambda: self._inner._result_since(began, hold._inner))
+            if result is not None:
+                return result
+            returned = task(hold)
+            return self._run(lambda: self._inner._complete(hold._inner, returned))
+
+    def get(self) -> bytes | None:
+        """Returns the stored result, or None if the task has not completed."""
+        return self._run(self._inner.get)
+
+    def forget(self) -> bool:
+        """Deletes the result, so that the task can run again. Returns whether there was one."""
+        return self._run(self._inner.forget)

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Generic, TypeVar
 
 from .. import aio
-from ..records import Data, Instance, KeyValue, Status
+from ..records import Data, Instance, KeyEvent, KeyValue, Status
 from .runner import Runner, Signal
 
 T = TypeVar("T")
@@ -68,6 +68,36 @@ class View(Generic[T]):
             yield value
 
 
+class Watch:
+    """An iterator over the changes of keys, in order and exactly once, until the watch or the client is closed.
+
+    The watch outlives any outage. It raises `Compacted` or `ClusterReset` if it cannot continue without a gap.
+    """
+
+    def __init__(self, run: Runner, inner: aio.Watch) -> None:
+        self._run = run
+        self._inner = inner
+        run.start(inner, inner.close)
+
+    def close(self) -> None:
+        """Stops watching, and ends any iteration. Idempotent."""
+        self._run.clean_up(self._inner.close)
+
+    def __enter__(self) -> Watch:
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        self.close()
+
+    def __iter__(self) -> Watch:
+        return self
+
+    def __next__(self) -> KeyEvent:
+        if event := self._run(self._inner._next):
+            return event
+        raise StopIteration
+
+
 class Keys(_Wrapper[aio.Keys]):
     """The key-value store. Reads are linearizable."""
 
@@ -75,9 +105,13 @@ class Keys(_Wrapper[aio.Keys]):
         """Returns a key, or None if it does not exist."""
         return self._run(lambda: self._inner.get(key))
 
-    def put(self, key: Data, value: Data) -> int:
-        """Writes a key and returns the new revision."""
-        return self._run(lambda: self._inner.put(key, value))
+    def put(self, key: Data, value: Data, *, ttl: float | None = None) -> int:
+        """Writes a key and returns the new revision. With a `ttl`, the key expires, whether or not the client lives."""
+        return self._run(lambda: self._inner.put(key, value, ttl=ttl))
+
+    def put_if_absent(self, key: Data, value: Data, ttl: float | None = None) -> bool:
+        """Creates a key as `put` does, or returns False if it exists."""
+        return self._run(lambda: self._inner.put_if_absent(key, value, ttl))
 
     def delete(self, key: Data) -> bool:
         """Deletes a key and returns whether it existed."""
@@ -93,6 +127,10 @@ class Keys(_Wrapper[aio.Keys]):
         `expected` is a value, a `KeyValue` whose revision must still be current, or None if the key must not exist.
         """
         return self._run(lambda: self._inner.compare_and_swap(key, expected, value))
+
+    def watch(self, key: Data, *, prefix: bool = False, from_revision: int | None = None) -> Watch:
+        """Watches a key, or all keys with that prefix. `from_revision` is inclusive, and defaults to the next one."""
+        return Watch(self._run, self._inner.watch(key, prefix=prefix, from_revision=from_revision))
 
 
 class Barrier(_Wrapper[aio.Barrier]):

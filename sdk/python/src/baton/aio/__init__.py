@@ -2,19 +2,22 @@
 
 from .._core.timing import Signal
 from ._client import Client
-from ._election import Election
+from ._election import Candidate, Election
 from ._keys import Keys
 from ._locks import Hold, Lock, ReadWriteLock, Semaphore
+from ._once import Once
 from ._primitives import Barrier, Counter, Latch, RateLimiter
 from ._queue import Queue
 from ._services import Group, Membership, Registration, Service
 from ._shard_worker import Shard, ShardWorker
 from ._shards import ShardGroup
 from ._view import View
+from ._watch import Watch
 from ._worker import Job, Worker
 
 __all__ = [
     "Barrier",
+    "Candidate",
     "Client",
     "Counter",
     "Election",
@@ -25,6 +28,7 @@ __all__ = [
     "Latch",
     "Lock",
     "Membership",
+    "Once",
     "Queue",
     "RateLimiter",
     "ReadWriteLock",
@@ -36,5 +40,6 @@ __all__ = [
     "ShardWorker",
     "Signal",
     "View",
+    "Watch",
     "Worker",
 ]

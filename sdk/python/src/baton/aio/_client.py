@@ -14,6 +14,7 @@ from ._caller import calling_task
 from ._election import Election
 from ._keys import Keys
 from ._locks import Lock, ReadWriteLock, Semaphore
+from ._once import Once
 from ._primitives import Barrier, Counter, Latch, RateLimiter
 from ._queue import Queue
 from ._services import Group, Service
@@ -74,6 +75,10 @@ class Client:
     def election(self, name: str) -> Election:
         """Returns an election."""
         return Election(self._engine, name)
+
+    def once(self, name: str) -> Once:
+        """Returns a run-once task."""
+        return Once(self._engine, name)
 
     def queue(self, name: str) -> Queue:
         """Returns a job queue."""

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import TypeVar
+import contextlib
+import contextvars
+import functools
+import inspect
+import math
+from collections.abc import Awaitable, Callable, Generator
+from typing import Any, TypeVar
 
+from .._core import wire
 from .._core.claimant import Claimant, Ticket
-from .._core.engine import EngineRef
+from .._core.engine import Engine, EngineRef
 from .._core.log import log
-from .._core.timing import backoff, now, wait_any
+from .._core.session import Enclosure
+from .._core.supervisor import supervise
+from .._core.timing import Interrupted, Signal, backoff, now, race, wait_any
 from .._core.wire import Json
-from ..errors import BatonError, Closed, Lost, OutcomeUnknown, Unavailable
-from ..records import Leader
+from .._core.work import current_enclosure
+from ..errors import BatonError, Busy, Closed, Invalid, Lost, OutcomeUnknown, Unavailable
+from ..records import Leader, LockStatus
 from ._locks import Block, Hold, Lock
 from ._view import View
 
@@ -20,22 +29,32 @@ T = TypeVar("T")
 
 
 class Election:
-    """An election, in which candidates lead in FIFO order."""
+    """An election, in which candidates lead in order of priority, and then in FIFO order."""
 
     def __init__(self, engine: EngineRef, name: str) -> None:
         self._engine = engine
         self._name = name
 
-    def campaign(self, value: str = "", *, timeout: float | None = None) -> Lock:
-        """Returns a lock that stands for one term as the leader. Releasing it resigns."""
-        return Lock(Claimant(self._engine, {"election": self._name, "value": value}, timeout))
+    def campaign(self, value: str = "", *, timeout: float | None = None, priority: int | None = None) -> Lock:
+        """Returns a lock that stands for one term as the leader. Releasing it resigns.
 
-    async def run(self, lead: Callable[[Hold], Awaitable[T]], value: str = "") -> T | None:
+        `priority` ranges from 0 (elected first) to 65535. Candidates without one are elected before all others.
+        """
+        body: Json = {"election": self._name, "value": value}
+        if priority is not None:
+            if not isinstance(priority, int) or not 0 <= priority <= 65535:
+                raise Invalid(f"invalid priority {priority!r}: expected an integer from 0 to 65535")
+            body["priority"] = priority
+        return Lock(Claimant(self._engine, body, timeout))
+
+    async def run(
+        self, lead: Callable[[Hold], Awaitable[T]], value: str = "", *, priority: int | None = None
+    ) -> T | None:
         """Calls `lead` as the leader. A loss cancels `lead`, and the next campaign starts once it has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
         """
-        claimant = self.campaign(value)._claimant
+        claimant = self.campaign(value, priority=priority)._claimant
         while hold := await win(claimant, Ticket.for_candidate(asyncio.current_task())):
             block = Block(hold)
             try:
@@ -52,6 +71,20 @@ class Election:
         await self._engine().finish_close(asyncio.current_task())
         return None
 
+    def candidate(
+        self, value: str = "", *, priority: int | None = None, on_change: Callable[[bool], object] | None = None
+    ) -> Candidate:
+        """Returns a background candidate. `on_change` is a plain function that gets each change of `is_leader`."""
+        return Candidate(self.campaign(value, priority=priority)._claimant, on_change)
+
+    async def status(self) -> LockStatus:
+        """Returns the leader as the holder, and the other candidates in order of succession."""
+        return await self.campaign().status()
+
+    async def ask_to_release(self, reason: str = "") -> int:
+        """Fires `release_requested` for the leader. Returns 1, or 0 if there is no leader."""
+        return await self.campaign().ask_to_release(reason)
+
     async def leader(self) -> Leader | None:
         """Returns the current leader, if there is one."""
         line = await self._engine().read("/v1/line", {"election": self._name})
@@ -61,6 +94,118 @@ class Election:
         """Follows the leader. The view goes back to an earlier term only after a cluster reset or restore."""
         body = {"election": self._name}
         return View(self._engine, "/v1/election/observe", body, lambda message: _leader(message.get("leader")))
+
+
+class Candidate:
+    """A campaign that continues after each term until it is closed. Start it with `await` or `async with`."""
+
+    def __init__(self, claimant: Claimant, on_change: Callable[[bool], object] | None) -> None:
+        self._claimant = claimant
+        self._on_change = check_listener(on_change)
+        # The engine that runs the campaign. A forked child has another.
+        self._engine: Engine | None = None
+        self._term: Hold | None = None
+        self._error: BatonError | None = None
+        self._elected = Signal()
+        self._stopping = Signal()
+        self._finished = Signal()
+
+    @property
+    def leadership(self) -> Hold | None:
+        """The current term, or None while the candidate does not lead."""
+        if term := self._term:
+            with contextlib.suppress(Lost):
+                term.check()
+                return term
+        return None
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether the candidate leads. Reads the clock and does no IO."""
+        return self.leadership is not None
+
+    async def wait_for_leadership(self, timeout: float | None = None) -> Hold:
+        """Returns the current or next term. Raises `Busy` after the timeout, or the error that ended the campaign."""
+        deadline = math.inf if timeout is None else now() + wire.seconds("timeout", timeout)
+        await self
+        while not (term := self.leadership):
+            if self._finished.is_set() or self._engine is not self._claimant.engine():
+                raise self._error or Closed("the candidate is closed, or belongs to the parent of this forked process")
+            # A refused handover restores a term without an election, so `_elected` alone is not enough.
+            wake = min(deadline, now() + backoff(0)) if self._term else deadline
+            if not await wait_any(wake, self._elected, self._finished) and now() >= deadline:
+                raise Busy(f"{self._claimant} is busy after {timeout:g} s")
+        return term
+
+    async def resign(self) -> None:
+        """Ends the current term, if any. The candidate then campaigns again."""
+        if term := self._term:
+            with contextlib.suppress(Lost):
+                await term.release()
+
+    async def close(self) -> None:
+        """Resigns and stops campaigning. Idempotent."""
+        if self._engine is self._claimant.engine():
+            self._stopping._set()
+            await self._finished.wait()
+
+    def __await__(self) -> Generator[Any, None, Candidate]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Candidate:
+        if self._engine is None:
+            engine = self._claimant.engine()
+            engine.ensure_open()
+            self._engine = engine
+            engine.spawn(self._run(current_enclosure())).add_done_callback(lambda _: self._finished._set())
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self.close()
+
+    async def _run(self, enclosure: Enclosure) -> None:
+        # The enclosing block can end before the next campaign would notice its loss.
+        enclosure.watch(self._fail)
+        campaign = functools.partial(self._campaign, contextvars.copy_context())
+        try:
+            await race(supervise(f"the candidate in {self._claimant}", campaign), math.inf, self._stopping)
+        except Interrupted:
+            pass
+        except BatonError as error:
+            self._fail(error)
+        finally:
+            enclosure.unwatch()
+
+    def _fail(self, error: BatonError) -> None:
+        if not self._error:
+            self._error = error
+            log.warning("the candidate in %s has stopped: %s", self._claimant, error)
+        self._stopping._set()
+
+    async def _campaign(self, context: contextvars.Context) -> None:
+        while term := await win(self._claimant, Ticket.for_candidate(self)):
+            try:
+                self._change(term, context)
+                self._elected._pulse()
+                await wait_any(math.inf, term.lost, term._entry.released)
+            finally:
+                self._change(None, context)
+                await self._claimant.give_back(term._ticket)
+
+    def _change(self, term: Hold | None, context: contextvars.Context) -> None:
+        self._term = term
+        if self._on_change:
+            try:
+                # The creator's context, so that the listener's tasks are not nested in the term.
+                context.run(self._on_change, term is not None)
+            except Exception:
+                log.exception("the listener of the candidate in %s failed", self._claimant)
+
+
+def check_listener(on_change: Callable[[bool], object] | None) -> Callable[[bool], object] | None:
+    if on_change is not None and (not callable(on_change) or inspect.iscoroutinefunction(on_change)):
+        raise Invalid(f"invalid on_change {on_change!r}: expected a plain function")
+    return on_change
 
 
 async def win(claimant: Claimant, ticket: Ticket) -> Hold | None:

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import base64
 import builtins
+import contextlib
 
 from .._core import wire
+from .._core.config import default_label
 from .._core.engine import EngineRef
+from .._core.session import CLEANUP_TIMEOUT
+from .._core.timing import now, wait_any
+from .._core.transport import Request, request_id
 from .._core.wire import Json
+from ..errors import BatonError
 from ..records import Data, KeyValue
+from ._watch import Watch
 
 _PAGE_SIZE = 500
 
@@ -24,10 +31,18 @@ class Keys:
         found = (await self._engine().read("/v3/kv/range", {"key": wire.encode("key", key)})).get("kvs")
         return _key_value(found[0]) if found else None
 
-    async def put(self, key: Data, value: Data) -> int:
-        """Writes a key and returns the new revision."""
-        response = await self._engine().write("/v3/kv/put", wire.put_op(key, value)["request_put"])
+    async def put(self, key: Data, value: Data, *, ttl: float | None = None) -> int:
+        """Writes a key and returns the new revision. With a `ttl`, the key expires, whether or not the client lives."""
+        put = wire.put_op(key, value)["request_put"]
+        response = await self._write(Request("/v3/kv/put", put, request_id(), write=True), put, ttl)
         return int(response.get("header", {}).get("revision", 0))
+
+    async def put_if_absent(self, key: Data, value: Data, ttl: float | None = None) -> bool:
+        """Creates a key as `put` does, or returns False if it exists."""
+        # The read spares the usual loser of a race three writes.
+        if ttl is not None and wire.seconds("ttl", ttl, positive=True) and await self.get(key):
+            return False
+        return await self._swap(key, None, value, ttl)
 
     async def delete(self, key: Data) -> bool:
         """Deletes a key and returns whether it existed."""
@@ -36,10 +51,7 @@ class Keys:
 
     async def list(self, prefix: Data) -> builtins.list[KeyValue]:
         """Returns the keys with a prefix in key order. All pages are read at one revision."""
-        start = wire.to_bytes("prefix", prefix)
-        stem = start.rstrip(b"\xff")
-        end = stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
-        body = {"key": wire.encode("prefix", start or b"\0"), "range_end": wire.encode("end", end), "limit": _PAGE_SIZE}
+        body = {**wire.prefix_range(prefix), "limit": _PAGE_SIZE}
         found: builtins.list[KeyValue] = []
         while True:
             page = await self._engine().read("/v3/kv/range", body)
@@ -54,13 +66,45 @@ class Keys:
 
         `expected` is a value, a `KeyValue` whose revision must still be current, or None if the key must not exist.
         """
+        return await self._swap(key, expected, value, None)
+
+    def watch(self, key: Data, *, prefix: bool = False, from_revision: int | None = None) -> Watch:
+        """Watches a key, or all keys with that prefix. `from_revision` is inclusive, and defaults to the next one."""
+        keys = wire.prefix_range(key) if prefix else {"key": wire.encode("key", key)}
+        return Watch(self._engine, keys, None if from_revision is None else wire.count("from_revision", from_revision))
+
+    async def _swap(self, key: Data, expected: Data | KeyValue | None, value: Data, ttl: float | None) -> bool:
         compare = {"key": wire.encode("key", key), "result": "EQUAL"}
         if expected is None or isinstance(expected, KeyValue):
             compare.update(target="MOD", mod_revision=str(expected.revision if expected else 0))
         else:
             compare.update(target="VALUE", value=wire.encode("expected", expected))
-        body = {"compare": [compare], "success": [wire.put_op(key, value)]}
-        return bool((await self._engine().write("/v3/kv/txn", body)).get("succeeded"))
+        put = wire.put_op(key, value)
+        request = Request("/v3/kv/txn", {"compare": [compare], "success": [put]}, request_id(), write=True)
+        return bool((await self._write(request, put["request_put"], ttl)).get("succeeded"))
+
+    async def _write(self, request: Request, put: Json, ttl: float | None) -> Json:
+        """Sends a request that contains `put`, with a lease of its own if there is a TTL."""
+        engine = self._engine()
+        if ttl is None:
+            return await engine.send(request)
+        # Sessions are the leases with a TTL in milliseconds. Nothing renews this one.
+        body = {"ttl_ms": wire.millis("ttl", ttl, positive=True), "label": engine.config.label or default_label()}
+        put["lease"] = (await engine.send(Request("/v1/session/open", body)))["session"]
+        conditional, used = request.body is not put, False
+
+        async def revoke() -> None:
+            with contextlib.suppress(BatonError):
+                await engine.send(Request("/v1/session/close", {"session": put["lease"]}))
+
+        try:
+            response = await engine.send(request)
+            used = not conditional or bool(response.get("succeeded"))
+            return response
+        finally:
+            # If an overwrite has taken effect unconfirmed, revoking its lease would leave neither value.
+            if not used and (conditional or not request.in_doubt):
+                await wait_any(now() + CLEANUP_TIMEOUT, engine.spawn(revoke()))
 
 
 def _key_value(found: Json) -> KeyValue:

@@ -14,8 +14,9 @@ from .._core.engine import EngineRef
 from .._core.session import Entry
 from .._core.timing import Signal
 from .._core.transport import Request, request_id
+from .._core.wire import Json
 from ..errors import Busy, Invalid, Lost
-from ..records import Data
+from ..records import Data, LockStatus, Participant
 from ._caller import calling_task
 
 
@@ -92,6 +93,24 @@ class Hold:
         self.check()
         body = {self._claimant.kind: self._claimant.name, "fencing_token": str(self.token), "value": value}
         await self._claimant.engine().write("/v1/proclaim", body)
+
+    async def hand_over(self, to: Participant | str) -> None:
+        """Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value.
+
+        Stop the leader's work first. Success releases the hold. After `Conflict`, the caller still leads. After
+        `OutcomeUnknown`, the hold is lost.
+        """
+        if self._claimant.kind != "election":
+            raise Invalid(f"cannot hand over {self._claimant}: only an election supports a handover")
+        successor = {"session": str(to.session)} if isinstance(to, Participant) else {"value": to}
+        await self._surrender("/v1/hand-over", {"election": self._claimant.name, **successor})
+
+    async def _surrender(self, path: str, body: Json) -> None:
+        """Sends a write that ends the hold on the server, and then releases the hold's ID."""
+        request = Request(path, {**body, "fencing_token": str(self.token)}, request_id(), write=True)
+        with self._entry.surrender(request):
+            await self._claimant.engine().send(request)
+        await self.release()
 
     def _outside_wait_queue(self, key: Data) -> Data:
         """Rejects a key under the lock's name, which would count as a holder that never releases."""
@@ -191,6 +210,21 @@ class Lock:
         """The calling task's latest hold. Raises `RuntimeError` if it has none."""
         return hold_of(self._claimant, asyncio.current_task())
 
+    async def status(self) -> LockStatus:
+        """Returns the holders and waiters of all clients."""
+        line = await self._claimant.engine().read("/v1/line", {self._claimant.kind: self._claimant.name})
+        places = [*line.get("places", ()), *line.get("candidates", ())]
+        return LockStatus(
+            [_participant(place) for place in places if place.get("holds")],
+            [_participant(place) for place in places if not place.get("holds")],
+            line.get("limit") or None,
+        )
+
+    async def ask_to_release(self, reason: str = "") -> int:
+        """Fires `release_requested` for the holders, and returns how many were asked."""
+        body = {self._claimant.kind: self._claimant.name, "reason": reason}
+        return int((await self._claimant.engine().write("/v1/ask-to-release", body)).get("asked", 0))
+
 
 class Semaphore(Lock):
     """A distributed semaphore. Each acquisition takes the number of permits that the object was created with."""
@@ -214,3 +248,15 @@ def hold_of(claimant: Claimant, owner: object) -> Hold:
     if found is None:
         raise RuntimeError(f"the caller has not acquired {claimant} through this object")
     return Hold(claimant, *found)
+
+
+def _participant(place: Json) -> Participant:
+    return Participant(
+        int(place.get("fencing_token", 0)),
+        int(place.get("session", 0)),
+        place.get("value", ""),
+        place.get("label", ""),
+        bool(place.get("read")),
+        place.get("permits", 0),
+        place.get("priority"),
+    )

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterable
+from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
 from .._core import wire
 from .._core.engine import EngineRef
 from .._core.wire import Json
 from ..errors import Invalid
-from ..records import DeadJob, NewJob, Payload, Pushed, QueuePolicy, QueueStats
+from ..records import DeadJob, Missed, NewJob, Overlap, Payload, Pushed, QueuePolicy, QueueStats, Schedule, ScheduleRun
 from ._worker import Job, Worker, WorkerOptions
 
 if TYPE_CHECKING:
@@ -86,6 +87,57 @@ class Queue:
         response = await self._engine().write("/v1/queue/cancel", {"queue": self._name, "ids": [job_id]})
         return bool(response.get("cancelled"))
 
+    async def set_schedule(
+        self,
+        name: str,
+        cron: str,
+        payload: Payload = "",
+        *,
+        time_zone: str = "",
+        priority: int | None = None,
+        missed: Missed = "SKIP",
+        overlap: Overlap = "ALLOW",
+    ) -> Schedule:
+        """Creates or replaces a schedule, which pushes a job at each tick. A paused schedule stays paused.
+
+        `cron` may start with a field for the seconds. `time_zone` is an IANA name, and defaults to UTC.
+        """
+        fields = {"cron": cron, "time_zone": time_zone, "missed": missed, "overlap": overlap}
+        return await self._set_schedule(name, {**fields, **_content(payload, priority)})
+
+    async def pause_schedule(self, name: str) -> Schedule:
+        """Suspends a schedule. Ticks that pass meanwhile push no job."""
+        return await self._set_schedule(name, {"paused": True})
+
+    async def resume_schedule(self, name: str) -> Schedule:
+        """Resumes a paused schedule."""
+        return await self._set_schedule(name, {"paused": False})
+
+    async def delete_schedule(self, name: str) -> bool:
+        """Deletes a schedule and returns whether it existed. Its jobs stay in the queue."""
+        response = await self._engine().write("/v1/schedule/delete", {**self._named(), "name": name})
+        return bool(response.get("deleted"))
+
+    async def schedules(self) -> list[Schedule]:
+        """Returns all schedules of the queue with their status."""
+        found: list[Schedule] = []
+        after = ""
+        while True:
+            page = await self._engine().read("/v1/schedule/list", {**self._named(), "after": after})
+            found += map(_schedule, page.get("schedules", ()))
+            if not (after := page.get("next", "")):
+                return found
+
+    async def _set_schedule(self, name: str, fields: Json) -> Schedule:
+        body = {"schedule": {**self._named(), "name": name, **fields}}
+        return _schedule(await self._engine().write("/v1/schedule/set", body))
+
+    def _named(self) -> Json:
+        # To the schedule calls, an empty name means all queues, or the cron jobs of `batonctl run`.
+        if not self._name:
+            raise Invalid("the queue name must not be empty")
+        return {"queue": self._name}
+
     def worker(self, handler: Callable[[Job], Awaitable[object]], **options: Unpack[WorkerOptions]) -> Worker:
         """Returns a worker that runs in the background once it is started with `await` or `async with`."""
         return Worker(self._engine, self._name, handler, options)
@@ -98,16 +150,45 @@ class Queue:
 
 
 def _new_job(job: NewJob) -> Json:
-    payload = job.payload
+    delay = wire.millis("delay", job.delay)
+    return {**_content(job.payload, job.priority), "delay_ms": delay, "group": job.group, "key": job.key}
+
+
+def _content(payload: Payload, priority: int | None) -> Json:
     if not isinstance(payload, (str, bytes)):
         try:
             payload = json.dumps(payload, allow_nan=False)
         except (TypeError, ValueError) as error:
             raise Invalid(f"invalid payload: {error}; pass str, bytes or a JSON value") from None
-    body = {"data": wire.encode("payload", payload), "delay_ms": wire.millis("delay", job.delay)}
-    body.update(group=job.group, key=job.key)
-    return body if job.priority is None else {**body, "priority": job.priority}
+    body: Json = {"data": wire.encode("payload", payload)}
+    return body if priority is None else {**body, "priority": priority}
 
 
 def _pushed(response: Json) -> Pushed:
     return Pushed(response.get("id", ""), bool(response.get("existed")))
+
+
+def _schedule(info: Json) -> Schedule:
+    schedule, last_run = info["schedule"], None
+    if (run := info.get("last_run")) and (tick := _time(run, "scheduled_ms")):
+        last_run = ScheduleRun(tick, run.get("job", ""), run.get("result", "UNKNOWN"), run.get("detail", ""))
+    return Schedule(
+        schedule["name"],
+        schedule.get("cron", ""),
+        wire.content(schedule),
+        schedule.get("time_zone", ""),
+        schedule.get("priority"),
+        schedule.get("missed", "SKIP"),
+        schedule.get("overlap", "ALLOW"),
+        bool(schedule.get("paused")),
+        _time(info, "next_run_ms"),
+        last_run,
+        _time(info, "last_success_ms"),
+        info.get("failures", 0),
+        info.get("problem", ""),
+    )
+
+
+def _time(message: Json, field: str) -> datetime | None:
+    millis = int(message.get(field, 0))
+    return datetime.fromtimestamp(millis / 1000, timezone.utc) if millis else None

@@ -1,0 +1,85 @@
+"""Run-once tasks."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import math
+from collections.abc import Awaitable, Callable
+
+from .._core import wire
+from .._core.claimant import Claimant
+from .._core.engine import EngineRef
+from .._core.timing import Interrupted, race
+from ..errors import Compacted, Invalid
+from ..records import Data
+from ._locks import Hold, Lock
+from ._watch import Watch
+
+
+class Once:
+    """A task that completes once across all processes."""
+
+    def __init__(self, engine: EngineRef, name: str) -> None:
+        if not isinstance(name, str) or not name or "/" in name:
+            raise Invalid(f'task name {name!r} must be a non-empty string without "/"')
+        self._engine = engine
+        self._name = name
+        self._prefix = f"baton.recipes/once/{name}/"
+        self._result_key = wire.to_bytes("name", f"{self._prefix}result")
+
+    async def run(self, task: Callable[[Hold], Awaitable[Data | None]], timeout: float | None = None) -> bytes:
+        """Returns the task's result, and calls `task` under the task's lock unless a result is stored.
+
+        If `task` raises or loses its hold, the next waiter starts over. Raises `Busy` if the wait exceeds the timeout.
+        """
+        lock = self._lock(timeout)
+        result, began = await self._read()
+        if result is not None:
+            return result
+        async with lock as hold:
+            result = await self._result_since(began, hold)
+            return await self._complete(hold, await task(hold)) if result is None else result
+
+    async def get(self) -> bytes | None:
+        """Returns the stored result, or None if the task has not completed."""
+        return (await self._read())[0]
+
+    async def forget(self) -> bool:
+        """Deletes the result, so that the task can run again. Returns whether there was one."""
+        return bool((await self._engine().write("/v1/once/forget", {"once": self._name})).get("forgotten"))
+
+    def _lock(self, timeout: float | None) -> Lock:
+        return Lock(Claimant(self._engine, {"lock": f"{self._prefix}line"}, timeout))
+
+    async def _read(self) -> tuple[bytes | None, int]:
+        """Returns the result and the revision of the read, which `/v1/once/get` does not report."""
+        found = await self._engine().read("/v3/kv/range", {"key": wire.encode("name", self._result_key)})
+        result = base64.b64decode(found["kvs"][0].get("value", "")) if found.get("kvs") else None
+        return result, int(found["header"]["revision"])
+
+    async def _result_since(self, began: int, hold: Hold) -> bytes | None:
+        """Returns a result that was stored after revision `began`, even if it has been forgotten since."""
+        result = await self.get()
+        # Without the history, the current state decides.
+        with contextlib.suppress(Compacted, Interrupted):
+            if result is None:
+                result = await race(self._replay(began, hold), math.inf, hold.lost)
+        hold.check()
+        return result
+
+    async def _replay(self, began: int, hold: Hold) -> bytes | None:
+        # This write to the holder's key marks the end of the history to search.
+        await hold.proclaim("running")
+        async with Watch(self._engine, wire.prefix_range(self._prefix), began + 1) as events:
+            async for event in events:
+                if event.type == "PUT" and event.key == self._result_key:
+                    return event.value
+                if event.key == hold.key and event.revision > hold.token:
+                    break
+        return None
+
+    async def _complete(self, hold: Hold, returned: Data | None) -> bytes:
+        result = b"" if returned is None else wire.to_bytes("result", returned)
+        await hold._surrender("/v1/once/complete", {"once": self._name, "data": wire.encode("result", result)})
+        return result

@@ -1,0 +1,114 @@
+"""Background candidates, priorities and handover."""
+
+import queue
+
+import pytest
+from support import PATIENCE, eventually, refusal, run_under
+
+import baton
+
+
+def successor(election):
+    return eventually(lambda: election.status().waiters)[0]
+
+
+def test_a_candidate_campaigns_again_after_a_loss_and_after_resigning(baton_server, client, name):
+    changes = queue.Queue()
+    with client.election(name).candidate(on_change=changes.put) as candidate:
+        first = candidate.wait_for_leadership(PATIENCE)
+        baton_server.revoke(first)
+        assert first.lost.wait(PATIENCE)
+        second = candidate.wait_for_leadership(PATIENCE)
+        candidate.resign()
+        assert first.token < second.token < candidate.wait_for_leadership(PATIENCE).token
+    assert [changes.get(timeout=PATIENCE) for _ in range(6)] == [True, False] * 3
+    assert client.election(name).leader() is None
+
+
+def test_closing_the_client_ends_its_candidates(client, other, name):
+    leader = client.election(name).candidate()
+    leader.wait_for_leadership(PATIENCE)
+    waiter = client.election(name).candidate()
+    with pytest.raises(baton.Busy):
+        waiter.wait_for_leadership(0)
+    client.close()
+    assert not leader.is_leader
+    with pytest.raises(baton.Closed):
+        waiter.wait_for_leadership()
+    assert other.election(name).leader() is None
+
+
+def test_a_nested_candidate_ends_with_the_enclosing_hold(baton_server, client, name):
+    started = []
+
+    def start(outer):
+        started.append(client.election(name).candidate())
+        term = started[0].wait_for_leadership(PATIENCE)
+        baton_server.revoke(outer)
+        assert term.lost.wait(PATIENCE)
+
+    assert run_under(client, "lock", f"outer-{name}", start)
+    with pytest.raises(baton.Lost):
+        started[0].wait_for_leadership(PATIENCE)
+
+
+def test_an_old_server_does_not_support_priorities(proxy, name):
+    proxy.rules["/v1/session/acquire"] = lambda _: refusal("INVALID_ARGUMENT", 'unknown field "priority"')
+    with baton.Client(proxy.endpoint) as client, pytest.raises(baton.Unsupported):
+        client.election(name).candidate(priority=1).wait_for_leadership(PATIENCE)
+
+
+def test_the_lowest_priority_number_is_elected_with_its_final_token(client, other, baton_server, name):
+    election = client.election(name)
+    with baton_server.client() as third:
+        with election.campaign():
+            other.election(name).candidate("late", priority=2)
+            successor(election)
+            preferred = third.election(name).candidate("preferred", priority=0)
+            eventually(lambda: [each.priority for each in election.status().waiters] == [0, 2])
+        term = preferred.wait_for_leadership(PATIENCE)
+        assert term.token == election.leader().token
+        term.put(f"fenced-{name}", "x")
+
+
+def test_a_handover_is_not_a_loss_even_if_the_stream_reports_it_first(proxy, other, name):
+    def respond_late(request):
+        response = proxy.forward(request)
+        eventually(lambda: term._inner._entry._withheld)
+        with pytest.raises(baton.Lost):
+            term.check()
+        return response
+
+    proxy.once("/v1/hand-over", respond_late)
+    with baton.Client(proxy.endpoint) as client, client.election(name).campaign() as term:
+        candidate = other.election(name).candidate(priority=1)
+        term.hand_over(successor(client.election(name)))
+    assert not term.lost.is_set()
+    assert candidate.wait_for_leadership(PATIENCE).token > term.token
+
+
+def test_a_candidate_with_a_priority_campaigns_again_after_a_handover(client, other, name):
+    first = client.election(name).candidate("a", priority=1)
+    term = first.wait_for_leadership(PATIENCE)
+    second = other.election(name).candidate("b", priority=1)
+    successor(client.election(name))
+    term.hand_over("b")
+    assert not first.is_leader
+    second.wait_for_leadership(PATIENCE).hand_over(successor(client.election(name)))
+    first.wait_for_leadership(PATIENCE)
+
+
+def test_a_refused_handover_keeps_the_leadership(client, name):
+    with client.election(name).campaign() as term:
+        with pytest.raises(baton.Conflict):
+            term.hand_over("absent")
+        term.check()
+
+
+def test_a_handover_with_an_unknown_outcome_ends_the_leadership(proxy, name):
+    proxy.rules["/v1/hand-over"] = lambda _: refusal("INTERNAL")
+    with baton.Client(proxy.endpoint) as client:
+        term = client.election(name).candidate().wait_for_leadership(PATIENCE)
+        with pytest.raises(baton.OutcomeUnknown):
+            term.hand_over("b")
+        assert term.lost.is_set()

@@ -1,0 +1,93 @@
+"""Keys with a TTL, and key watches."""
+
+import threading
+
+import pytest
+from support import PATIENCE, Proxy, background, call, eventually
+
+import baton
+from baton.aio import _watch
+from baton.testing import Server
+
+
+def take(watch, count=1):
+    return background(lambda: [next(watch) for _ in range(count)]).result(PATIENCE)
+
+
+def test_keys_with_a_ttl_expire(client, name):
+    ttl = max(client.capabilities().min_ttl, 1)
+    with client.kv.watch(name, prefix=True) as watch:
+        client.kv.put(f"{name}a", "1", ttl=ttl)
+        assert client.kv.put_if_absent(f"{name}b", "2", ttl)
+        assert [event.type for event in take(watch, 4)] == ["PUT", "PUT", "DELETE", "DELETE"]
+
+
+def test_put_if_absent_revokes_its_lease_after_losing_a_race(proxy, other, name):
+    proxy.once("/v3/kv/txn", lambda request: other.kv.put(name, "winner") and proxy.forward(request))
+    with baton.Client(proxy.endpoint) as client:
+        assert not client.kv.put_if_absent(name, "loser", 86400)
+        lease = proxy.seen("/v3/kv/txn")[0].body["success"][0]["request_put"]["lease"]
+        assert [request.body["session"] for request in proxy.seen("/v1/session/close")] == [lease]
+
+
+def test_a_watch_resumes_without_gaps_or_duplicates(proxy, other, name, monkeypatch):
+    monkeypatch.setattr(_watch, "_BUFFER_SIZE", 2)
+    first = other.kv.put(name, "0")
+    with baton.Client(proxy.endpoint) as client, client.kv.watch(name, from_revision=first) as watch:
+        assert take(watch) == [baton.KeyEvent("PUT", name.encode(), b"0", first)]
+        proxy.cut()
+        other.kv.put(name, "1")
+        other.kv.delete(name)
+        proxy.down = False
+        assert [(event.type, event.value) for event in take(watch, 2)] == [("PUT", b"1"), ("DELETE", b"")]
+        revisions = [other.kv.put(name, "x") for _ in range(5)]
+        assert [event.revision for event in take(watch, 5)] == revisions
+
+
+def test_a_watch_leaves_a_hung_stream(proxy, other, name, monkeypatch):
+    monkeypatch.setattr(_watch, "_PROBE_INTERVAL", 0.3)
+    done = threading.Event()
+    created = b'HTTP/1.1 200 X\r\n\r\n{"result": {"header": {"revision": "1"}, "created": true}}\n'
+
+    def hang(request, output):
+        if request.path != "/v3/watch":
+            return Proxy.respond(proxy, request, output)
+        del proxy.respond
+        output.write(created)
+        return not done.wait(PATIENCE)
+
+    proxy.respond = hang
+    with baton.Client(proxy.endpoint) as client, client.kv.watch(name) as watch:
+        revision = other.kv.put(name, "x")
+        assert take(watch)[0].revision == revision
+    done.set()
+
+
+def test_a_compaction_ends_only_a_watch_that_is_behind(monkeypatch):
+    monkeypatch.setattr(_watch, "_PROBE_INTERVAL", 0.3)
+    with Server() as server, Proxy(server.endpoint) as proxy, baton.Client(proxy.endpoint) as client:
+        idle = client.kv.watch("idle")
+        revision = max(client.kv.put("busy", "x") for _ in range(3))
+        eventually(lambda: idle._inner._position >= revision)
+        call(server, "/v3/kv/compaction", revision=revision)
+        proxy.drop_connections()
+        client.kv.put("idle", "x")
+        assert take(idle)[0].value == b"x"
+        with pytest.raises(baton.Compacted):
+            take(client.kv.watch("idle", from_revision=1))
+
+
+@pytest.mark.parametrize("writes", [0, 3])
+def test_a_watch_fails_after_a_reset(writes):
+    with Server() as old, Server() as new, Proxy(old.endpoint) as proxy, baton.Client(proxy.endpoint) as client:
+        watch = client.kv.watch("key")
+        client.kv.put("key", "old")
+        take(watch)
+        for _ in range(writes):
+            new.client().kv.put("key", "new")
+        # A cluster that comes back empty keeps its ID.
+        watch._inner._cluster = call(new, "/v3/kv/range", key="AA==")["header"]["cluster_id"]
+        proxy._upstream = new.endpoint
+        proxy.drop_connections()
+        with pytest.raises(baton.ClusterReset):
+            take(watch)
