@@ -187,6 +187,11 @@ impl GroupMembers {
         by_member(&self.prefix, self.cache.snapshot().pairs)
     }
 
+    /// Returns whether the watch is up. From a detected disconnect until the reload, the list may be stale.
+    pub fn is_current(&self) -> bool {
+        self.cache.is_current()
+    }
+
     /// Returns the events since the last call. The first call returns all current members immediately, even if there are none;
     /// later calls wait for a change. A member that joins and leaves between two calls is not reported.
     ///

@@ -1,7 +1,7 @@
 //! `Cache`: a local copy of a key prefix that a watch keeps current.
 
 use baton_client::{Delete, Put, Txn};
-use baton_recipes::{Cache, Change};
+use baton_recipes::{Cache, Change, Group};
 
 use crate::support::{Server, on_both, wait_for_warning};
 
@@ -58,6 +58,15 @@ on_both! {
         while !cache.is_current() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
+    }
+
+    async fn a_group_view_is_not_current_while_it_is_disconnected(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        let members = Group::new(&client, "cut-group").unwrap().members().await.unwrap();
+        assert!(members.is_current());
+        proxy.cut();
+        wait_for_warning("the view of the keys under \"cut-group/\" is not current").await;
+        assert!(!members.is_current());
     }
 
     async fn wait_for_accepts_a_revision_outside_the_prefix(server: Server) {
