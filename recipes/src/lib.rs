@@ -120,7 +120,9 @@ pub use service::{
     HealthCheck, Instance, InstanceChange, InstanceChanges, Instances, Registration, Service,
     Status,
 };
-pub use session::{LossReason, Lost, Session, SessionBuilder, SessionId, SessionState};
+pub use session::{
+    LossReason, Lost, Session, SessionBuilder, SessionId, SessionManager, SessionState,
+};
 pub use shards::{
     OwnershipState, Shard, ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardRouter,
     ShardWorker, ShardWorkerInfo, shard_of,

@@ -1,6 +1,7 @@
 //! The exclusive lock, and inspection of a lock's holders and waiters.
 
 use std::ops::Deref;
+use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Client, Get, Txn};
@@ -21,6 +22,7 @@ use crate::{Acquire, Error, Grant, LockStatus, LossReason, Name, Session, Sessio
 pub struct Mutex {
     session: Session,
     name: Name,
+    max_hold: Option<Duration>,
 }
 
 impl Session {
@@ -29,11 +31,19 @@ impl Session {
         Mutex {
             session: self.clone(),
             name: name.into(),
+            max_hold: None,
         }
     }
 }
 
 impl Mutex {
+    /// Sets the [maximum hold time](Acquire::max_hold) of every acquisition through this handle, including [`run`](Self::run).
+    #[must_use]
+    pub fn max_hold(mut self, time: Duration) -> Self {
+        self.max_hold = Some(time);
+        self
+    }
+
     /// Returns the name.
     pub fn name(&self) -> &Name {
         &self.name
@@ -49,7 +59,7 @@ impl Mutex {
     /// [`Error::Deadlock`] inside [`run`](Self::run) of the same lock and session; [`Error::Invalid`] for an invalid name;
     /// [`Error::Client`] if the server rejects the request. No key is left behind in any of these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
-        Acquire::new(&self.session, &self.name, Kind::Mutex)
+        Acquire::new(&self.session, &self.name, Kind::Mutex).max_hold(self.max_hold)
     }
 
     /// Acquires the lock if it has no holder and no waiter, with a single request that never waits in the queue. Also returns
@@ -291,7 +301,7 @@ impl LockInfo {
         if found.is_empty() {
             return Err(missing());
         }
-        let request = txn::force_release(&found, expect.revision());
+        let request = lock::force_release(&found, expect.revision());
         let response = client.txn(Txn { request }).await?;
         if response.succeeded {
             Ok(revision(response.header.as_ref()))

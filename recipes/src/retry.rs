@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use baton_client::{Code, Error as ClientError, WatchError};
 
+use crate::{Error, LossReason};
+
 /// Log target for a recipe that cannot do its job although the cluster is available, and for its recovery. batonctl prints
 /// these events.
 pub(crate) const OUTAGE: &str = "baton_recipes::outage";
@@ -41,6 +43,17 @@ pub(crate) fn is_transient(error: &ClientError) -> bool {
                 | Code::Unknown
                 | Code::Internal
         ),
+        _ => false,
+    }
+}
+
+/// Whether work that ended with this error may succeed with a live session, once the cluster is reachable.
+pub(crate) fn is_outage(error: &Error) -> bool {
+    match error {
+        Error::Lost(reason) => matches!(reason, LossReason::DeadlinePassed | LossReason::Revoked),
+        Error::Client(error) => {
+            is_transient(error) || error.refusal().is_some_and(|it| it.is_lease_not_found())
+        }
         _ => false,
     }
 }

@@ -5,6 +5,7 @@ mod priority;
 
 use std::ops::{ControlFlow, Deref};
 use std::sync::Arc;
+use std::time::Duration;
 
 use baton_client::Get;
 use bytes::Bytes;
@@ -29,6 +30,7 @@ pub use priority::Candidate;
 pub struct Election {
     session: Session,
     name: Name,
+    max_hold: Option<Duration>,
 }
 
 impl Session {
@@ -37,11 +39,20 @@ impl Session {
         Election {
             session: self.clone(),
             name: name.into(),
+            max_hold: None,
         }
     }
 }
 
 impl Election {
+    /// Sets the [maximum hold time](Acquire::max_hold) of every term that is won through this handle. [`lead`](Self::lead) and
+    /// [`latch`](Self::latch) then campaign again.
+    #[must_use]
+    pub fn max_hold(mut self, time: Duration) -> Self {
+        self.max_hold = Some(time);
+        self
+    }
+
     /// Returns the name.
     pub fn name(&self) -> &Name {
         &self.name
@@ -58,7 +69,9 @@ impl Election {
     /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request. No key is left behind in any of
     /// these cases.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire<Leadership> {
-        Acquire::new(&self.session, &self.name, Kind::Election).value(value)
+        Acquire::new(&self.session, &self.name, Kind::Election)
+            .value(value)
+            .max_hold(self.max_hold)
     }
 
     /// Like [`campaign`](Self::campaign), but returns `None` instead of waiting if the election has a leader.
@@ -138,6 +151,8 @@ impl Election {
     /// joins the end of the queue again. When `work` returns `Break`, the call returns.
     ///
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
+    ///
+    /// The candidate ends with its session. To outlive any outage, run it in [`SessionManager::run`](crate::SessionManager::run).
     ///
     /// # Errors
     /// [`Error::Lost`] once the session has ended or an enclosing hold is lost, and the same as [`campaign`](Self::campaign).
@@ -244,6 +259,10 @@ async fn run_latch(
         if is_over {
             let _ = leadership.resign().await;
             return;
+        }
+        if leadership.lost().now() == Some(LossReason::MaxHold) {
+            // Dropping the guard now would take the margin from work that is still stopping.
+            leadership.hold.ended().await;
         }
     }
 }

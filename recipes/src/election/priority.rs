@@ -78,7 +78,7 @@ impl Election {
         loop {
             // After a handover, this finds and resumes the leader's key.
             let campaign = Acquire::<Leadership>::new(&self.session, self.name(), Kind::Election);
-            let campaign = campaign.value(value);
+            let campaign = campaign.value(value).max_hold(self.max_hold);
             if let Some(hold) = campaign.hold_if(Entry::If(is_best.clone())).await? {
                 return Ok(Leadership::from(hold));
             }

@@ -31,6 +31,7 @@ pub struct Acquire<G> {
     kind: Kind,
     value: Bytes,
     timeout: Option<Duration>,
+    max_hold: Option<Duration>,
     on_enqueued: Option<OnEnqueued>,
     over: Option<oneshot::Sender<()>>,
     guard: PhantomData<fn() -> G>,
@@ -58,6 +59,7 @@ impl<G> Acquire<G> {
             kind,
             value: Bytes::new(),
             timeout: None,
+            max_hold: None,
             on_enqueued: None,
             over: None,
             guard: PhantomData,
@@ -67,6 +69,14 @@ impl<G> Acquire<G> {
     /// Gives up after this time, with [`Error::TimedOut`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
+        self
+    }
+
+    /// Limits the hold to this time, counted from the grant. The default is `None`, for no limit. When the time passes, the hold is
+    /// lost with [`LossReason::MaxHold`]. One [margin](crate::SessionBuilder::margin) later it is released even if its guard still
+    /// exists, so that a hung task cannot block other clients. A time of zero fails the request with [`Error::Invalid`].
+    pub fn max_hold(mut self, time: impl Into<Option<Duration>>) -> Self {
+        self.max_hold = time.into();
         self
     }
 
@@ -92,8 +102,15 @@ impl<G> Acquire<G> {
         matches!(self.kind, Kind::Election | Kind::Candidate { .. })
     }
 
+    fn check(&self) -> Result<(), Error> {
+        if self.max_hold == Some(Duration::ZERO) {
+            return Err(Error::Invalid("max_hold must not be zero".to_owned()));
+        }
+        self.kind.check(&self.names)
+    }
+
     async fn hold(self) -> Result<Hold, Error> {
-        self.kind.check(&self.names)?;
+        self.check()?;
         self.session.shared().check_alive()?;
         let timeout = self.timeout;
         if timeout.is_none() {
@@ -126,6 +143,7 @@ impl<G> Acquire<G> {
             entry: Entry::Wait,
             on_enqueued: self.on_enqueued,
             over: self.over,
+            max_hold: self.max_hold,
             began,
             enclosing: Enclosing::current(),
         };
@@ -140,7 +158,7 @@ impl<G> Acquire<G> {
 
     /// Acquires at once if the conditions of `entry` hold, and otherwise returns `None`.
     pub(crate) async fn hold_if(self, entry: Entry) -> Result<Option<Hold>, Error> {
-        self.kind.check(&self.names)?;
+        self.check()?;
         let session = self.session.clone();
         session.shared().check_alive()?;
         let is_candidate = self.is_candidate();
@@ -162,6 +180,7 @@ impl<G> Acquire<G> {
             entry,
             on_enqueued: None,
             over: self.over,
+            max_hold: self.max_hold,
             began: BootInstant::now(),
             enclosing: Enclosing::current(),
         };

@@ -1,6 +1,7 @@
 //! The task behind a hold: it joins the queues, waits, serves the holder's commands and cleans up.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use baton_client::{BootInstant, Txn};
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::foreign_keys;
 use super::kind::Kind;
+use super::limit::Limit;
 use super::reservation::{Reservation, Turn};
 use super::step::Step;
 use super::waiter::{EnterError, Entry, Progress, Waiter};
@@ -30,6 +32,7 @@ pub(super) struct Attempt {
     pub(super) on_enqueued: Option<OnEnqueued>,
     /// Dropped when the task ends.
     pub(super) over: Option<oneshot::Sender<()>>,
+    pub(super) max_hold: Option<Duration>,
     pub(super) began: BootInstant,
     pub(super) enclosing: Enclosing,
 }
@@ -37,6 +40,7 @@ pub(super) struct Attempt {
 /// The task's message to the caller when it has acquired.
 pub(super) struct Granted {
     pub(super) token: Token,
+    pub(super) limit: Limit,
     /// In the order of the names.
     pub(super) keys: Vec<String>,
     pub(super) lost: watch::Receiver<Option<LossReason>>,
@@ -123,22 +127,27 @@ impl Attempt {
         metrics::histogram!("baton_recipes_wait_seconds", "recipe" => kind)
             .record(now.since(self.began).as_secs_f64());
         let (_task, token) = (shared.shutdown.hold_task(), progress.token);
-        serve_hold(
-            &shared,
-            &mut waiter,
-            progress,
-            turns,
-            reply,
+        let terms = Terms {
             kind,
-            &self.enclosing,
-        )
-        .await;
+            names: &self.names,
+            enclosing: &self.enclosing,
+            limit: Limit::new(now, self.max_hold),
+        };
+        serve_hold(&shared, &mut waiter, progress, turns, reply, terms).await;
         if shared.shutdown.must_release(token) && !self.enclosing.includes(shared.id) {
             waiter.try_remove(token).await;
         }
         metrics::histogram!("baton_recipes_hold_seconds", "recipe" => kind)
             .record(BootInstant::now().since(now).as_secs_f64());
     }
+}
+
+/// The properties of a hold that never change.
+struct Terms<'a> {
+    kind: &'static str,
+    names: &'a [Name],
+    enclosing: &'a Enclosing,
+    limit: Limit,
 }
 
 /// Serves the holder's commands until the hold ends. `turns` has one turn per key.
@@ -148,14 +157,21 @@ async fn serve_hold(
     mut progress: Progress,
     mut turns: Vec<Turn>,
     mut reply: Reply,
-    kind: &'static str,
-    enclosing: &Enclosing,
+    terms: Terms<'_>,
 ) {
+    let (kind, limit) = (terms.kind, terms.limit);
+    let count_loss = |reason| {
+        metrics::counter!(
+            "baton_recipes_holds_lost_total", "recipe" => kind, "reason" => label_of(reason)
+        )
+        .increment(1);
+    };
     loop {
         let (lost, receiver) = watch::channel(None);
         let (commands, mut received) = mpsc::unbounded_channel();
         let granted = Granted {
             token: progress.token,
+            limit,
             keys: waiter
                 .keys()
                 .map(|key| String::from_utf8_lossy(key).into_owned())
@@ -165,30 +181,44 @@ async fn serve_hold(
         };
         // If the caller has gone, this drops the command sender, and the loop below releases.
         let _ = reply.send(Ok(Some(granted)));
-        // The first reason is final.
+        // The first reason is final, and the limit can pass before its timer fires.
         let signal = |reason: LossReason| {
-            lost.send_if_modified(|lost| lost.is_none() && lost.replace(reason).is_none());
+            let reason = limit.loss().unwrap_or(reason);
+            let is_first =
+                lost.send_if_modified(|lost| lost.is_none() && lost.replace(reason).is_none());
+            if is_first && reason == LossReason::MaxHold {
+                count_loss(reason);
+                tracing::warn!(session = %shared.id, name = %terms.names[0], "hold lost: {reason}");
+            }
         };
         loop {
             // The keys stay until the holder releases them, because its work may still be running.
             let forward_loss = async {
-                signal(enclosing.lost().await);
+                signal(terms.enclosing.lost().await);
                 std::future::pending::<()>().await;
+            };
+            let overdue = async {
+                limit.passed(Duration::ZERO).await;
+                signal(LossReason::MaxHold);
+                limit.passed(shared.margin).await;
             };
             let command = tokio::select! {
                 biased;
                 command = received.recv() => command,
                 reason = waiter.hold_ends(&mut progress) => {
                     signal(reason);
-                    metrics::counter!(
-                        "baton_recipes_holds_lost_total", "recipe" => kind, "reason" => label_of(reason)
-                    )
-                    .increment(1);
+                    if limit.loss().is_none() {
+                        count_loss(reason);
+                    }
                     if reason == LossReason::Removed {
                         tracing::warn!(session = %shared.id, token = %progress.token, "hold lost: {reason}");
                         // The key is gone, but a create still in flight could bring it back.
                         let _ = waiter.leave(Some(progress.token)).await;
                     }
+                    return;
+                }
+                () = overdue => {
+                    let _ = waiter.leave(Some(progress.token)).await;
                     return;
                 }
                 () = forward_loss => unreachable!("the future stays pending until it is dropped"),

@@ -10,6 +10,7 @@ use futures_util::stream::{BoxStream, StreamExt, unfold};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::limit::Limit;
 use crate::response::revision;
 use crate::retry::Backoff;
 use crate::session::{Enclosing, Holder, Running, Work};
@@ -27,6 +28,7 @@ struct GrantInner {
     /// One per name; never empty.
     fences: Vec<Fence>,
     lost: watch::Receiver<Option<LossReason>>,
+    limit: Limit,
     /// The work in which it was acquired.
     enclosing: Enclosing,
 }
@@ -42,11 +44,16 @@ impl Holder for GrantInner {
 
     fn loss(&self) -> Option<LossReason> {
         let own = *self.lost.borrow();
-        own.or_else(|| self.session.shared().loss())
+        own.or_else(|| self.limit.loss())
+            .or_else(|| self.session.shared().loss())
     }
 
     fn lost(&self) -> Lost {
         Lost::new(self.lost.clone())
+    }
+
+    fn remaining(&self) -> Duration {
+        self.session.remaining().min(self.limit.remaining())
     }
 }
 
@@ -61,6 +68,7 @@ impl std::fmt::Debug for Grant {
 
 impl Grant {
     pub(crate) fn new(
+        limit: Limit,
         session: Session,
         names: Vec<Name>,
         fences: Vec<Fence>,
@@ -72,6 +80,7 @@ impl Grant {
             names,
             fences,
             lost,
+            limit,
             enclosing,
         });
         Self { inner }
@@ -105,8 +114,8 @@ impl Grant {
         &self.inner.session
     }
 
-    /// Resolves when the hold ends: it was released, its key was deleted, its session ended, or an enclosing hold was lost. A
-    /// session's deadline passes before the server can grant the lock to another client.
+    /// Resolves when the hold ends: it was released, its key was deleted, its session ended, its maximum hold time passed, or an
+    /// enclosing hold was lost. A session's deadline passes before the server can grant the lock to another client.
     pub fn lost(&self) -> Lost {
         self.inner.lost()
     }
@@ -119,10 +128,12 @@ impl Grant {
         self.check_held().is_ok()
     }
 
-    /// Returns how long the hold is certain to last without another renewal; zero once it has ended.
+    /// Returns how long the hold is certain to last without another renewal, capped by its
+    /// [maximum hold time](crate::Acquire::max_hold) and by the enclosing holds; zero once it has ended.
+    #[doc(alias = "time_left")]
     pub fn remaining(&self) -> Duration {
         if self.is_held() {
-            self.inner.session.remaining()
+            self.inner.remaining().min(self.enclosing().remaining())
         } else {
             Duration::ZERO
         }

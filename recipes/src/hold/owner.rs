@@ -50,7 +50,14 @@ impl Hold {
         };
         let fences = names.iter().zip(granted.keys).map(fence).collect();
         Ok(Some(Self {
-            grant: Grant::new(session.clone(), names, fences, granted.lost, enclosing),
+            grant: Grant::new(
+                granted.limit,
+                session.clone(),
+                names,
+                fences,
+                granted.lost,
+                enclosing,
+            ),
             commands: granted.commands,
         }))
     }
@@ -59,7 +66,15 @@ impl Hold {
     pub(crate) async fn release(&self) -> Result<i64, Error> {
         let nested = self.grant.enclosing().check();
         let revision = self.send(Command::Release).await?;
-        nested.map(|()| revision)
+        match self.grant.lost().now() {
+            Some(reason @ LossReason::MaxHold) => Err(Error::Lost(reason)),
+            _ => nested.map(|()| revision),
+        }
+    }
+
+    /// Resolves when the hold's task has ended.
+    pub(crate) async fn ended(&self) {
+        self.commands.closed().await;
     }
 
     /// Ends the hold with a transaction. Returns `None`, and keeps holding, if the transaction's conditions fail.

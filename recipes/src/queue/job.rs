@@ -247,6 +247,10 @@ impl Holder for Job {
     fn lost(&self) -> Lost {
         Job::lost(self)
     }
+
+    fn remaining(&self) -> Duration {
+        Job::remaining(self)
+    }
 }
 
 impl Drop for Job {

@@ -220,6 +220,8 @@ impl Worker {
     /// [Closing](crate::Session::close) the session also begins a shutdown. Dropping the future shuts down in the background,
     /// without a grace period.
     ///
+    /// The worker ends with its session. To outlive any outage, run it in [`SessionManager::run`](crate::SessionManager::run).
+    ///
     /// # Errors
     /// [`Error::Invalid`] if the concurrency is 0. Otherwise the same as [`Queue::pop`], after a shutdown.
     pub async fn run<H, F, T, E>(

@@ -2,6 +2,7 @@
 
 mod id;
 mod keeper;
+mod manager;
 mod nesting;
 mod shared;
 mod shutdown;
@@ -27,6 +28,7 @@ use shutdown::Shutdown;
 
 pub use id::SessionId;
 pub(crate) use keeper::revoke;
+pub use manager::SessionManager;
 pub(crate) use nesting::{Enclosing, Holder};
 pub(crate) use shared::{Cleanup, Shared};
 pub(crate) use shutdown::{Running, Work};
@@ -66,8 +68,9 @@ impl SessionBuilder {
         self
     }
 
-    /// Sets the margin for clock drift: how long before the lease can expire this process considers the session lost. The default
-    /// and minimum is a tenth of the TTL, but at least 200 ms.
+    /// Sets the margin for clock drift and for work to stop in: how long before the lease can expire this process considers the
+    /// session lost. The default and minimum is a tenth of the TTL, but at least 200 ms. The maximum is half the TTL.
+    #[doc(alias = "stop_margin")]
     pub fn margin(mut self, margin: Duration) -> Self {
         self.margin = Some(margin);
         self
@@ -211,7 +214,7 @@ fn margin_of(ttl: Duration, margin: Option<Duration>) -> Result<Duration, Error>
 /// Dropping the last handle revokes the lease in the background. To wait for that, [`close`](Self::close) the session before the
 /// runtime shuts down.
 ///
-/// One session can hold any number of locks and leaderships.
+/// One session can hold any number of locks and leaderships. A lost session never recovers; a [`SessionManager`] replaces it.
 #[derive(Clone)]
 pub struct Session {
     handle: Arc<Handle>,

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::select_all;
 use parking_lot::Mutex;
@@ -25,6 +26,8 @@ pub(crate) trait Holder: Send + Sync {
     /// Returns why it has ended, judging by the local clock too.
     fn loss(&self) -> Option<LossReason>;
     fn lost(&self) -> Lost;
+    /// Returns how long it is certain to last.
+    fn remaining(&self) -> Duration;
 }
 
 /// A chain of enclosing work, innermost first.
@@ -141,6 +144,16 @@ impl Enclosing {
             true => Err(Error::Lost(LossReason::Enclosing)),
             false => Ok(()),
         }
+    }
+
+    /// Returns how long all enclosing holds are certain to last.
+    pub(crate) fn remaining(&self) -> Duration {
+        let each = self.scopes().map(|scope| match scope.state() {
+            State::Held(holder) => holder.remaining(),
+            State::Ended => Duration::MAX,
+            State::Lost => Duration::ZERO,
+        });
+        each.min().unwrap_or(Duration::MAX)
     }
 
     /// Resolves when an enclosing hold is lost. Cancel safe.

@@ -23,7 +23,7 @@ pub(crate) struct Shared {
     pub(crate) id: SessionId,
     pub(super) label: String,
     pub(super) ttl: Duration,
-    pub(super) margin: Duration,
+    pub(crate) margin: Duration,
     pub(super) state: watch::Sender<SessionState>,
     pub(super) lost: watch::Sender<Option<LossReason>>,
     /// Number of requests that were not [settled](Self::until_settled) within the margin. While there are any, the lease is not

@@ -42,6 +42,9 @@ pub enum LossReason {
     /// The lock, leadership, job or shard in whose work it is nested was lost. Retrying inside that work fails again.
     #[error("an enclosing hold was lost")]
     Enclosing,
+    /// The [maximum hold time](crate::Acquire::max_hold) passed. The session is still alive.
+    #[error("the maximum hold time was exceeded")]
+    MaxHold,
 }
 
 /// The state of a session.
@@ -128,5 +131,6 @@ pub(crate) fn label_of(reason: LossReason) -> &'static str {
         LossReason::NotExtended => "not extended",
         LossReason::ShardRevoked => "shard revoked",
         LossReason::Enclosing => "enclosing",
+        LossReason::MaxHold => "max hold",
     }
 }

@@ -8,6 +8,7 @@ use baton_client::{Txn, pb};
 use baton_recipes_core::shards::Keys;
 use tokio::sync::watch;
 
+use crate::hold::Limit;
 use crate::session::{Enclosing, Holder};
 use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionId, SessionState, Token};
 
@@ -53,6 +54,10 @@ impl Holder for Shard {
     fn lost(&self) -> Lost {
         Shard::lost(self)
     }
+
+    fn remaining(&self) -> Duration {
+        Shard::remaining(self)
+    }
 }
 
 impl Shard {
@@ -75,6 +80,7 @@ impl Shard {
         let inner = Arc::new(Inner {
             id,
             grant: Grant::new(
+                Limit::default(),
                 session.clone(),
                 vec![name],
                 vec![fence],

@@ -17,7 +17,7 @@ use super::info::ShardConfig;
 use super::membership::Membership;
 use super::shard::Shard;
 use super::term::Term;
-use crate::retry::{Backoff, OUTAGE, is_transient};
+use crate::retry::{Backoff, OUTAGE, is_outage};
 use crate::task::run_detached;
 use crate::{Error, LossReason, Session, SessionBuilder};
 
@@ -222,9 +222,6 @@ impl ShardWorker {
 fn is_recoverable(error: &Error) -> bool {
     match error {
         Error::Lost(reason) => *reason != LossReason::Enclosing,
-        Error::Client(error) => {
-            is_transient(error) || error.refusal().is_some_and(|it| it.is_lease_not_found())
-        }
-        _ => false,
+        _ => is_outage(error),
     }
 }

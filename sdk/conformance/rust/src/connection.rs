@@ -1,10 +1,10 @@
-//! The client and its session. The Rust library reads no environment variables and leaves sessions to the application.
+//! The client and its session. The Rust library reads no environment variables.
 
 use std::time::Duration;
 
 use baton_client::{Client, Credentials, Identity, Options, Tls};
-use baton_recipes::{Error, Session, SessionBuilder};
-use tokio::sync::Mutex;
+use baton_recipes::{Error, Session, SessionBuilder, SessionManager};
+use parking_lot::Mutex;
 
 use crate::protocol::Failure;
 
@@ -12,7 +12,7 @@ pub struct Connection {
     ttl: Duration,
     pub close_timeout: Option<Duration>,
     /// `None` once closed.
-    state: Mutex<Option<(Client, Option<Session>)>>,
+    state: Mutex<Option<(Client, SessionManager)>>,
 }
 
 impl Connection {
@@ -34,56 +34,56 @@ impl Connection {
             variable("ENDPOINTS").unwrap_or_default().split(','),
             options,
         )?;
+        let ttl = duration("TTL")?.unwrap_or(Duration::from_secs(10));
+        let close_timeout = duration("CLOSE_TIMEOUT")?;
+        let sessions = SessionManager::new(session_builder(&client, ttl, close_timeout));
         Ok(Self {
-            ttl: duration("TTL")?.unwrap_or(Duration::from_secs(10)),
-            close_timeout: duration("CLOSE_TIMEOUT")?,
-            state: Mutex::new(Some((client, None))),
+            ttl,
+            close_timeout,
+            state: Mutex::new(Some((client, sessions))),
         })
     }
 
-    pub async fn client(&self) -> Result<Client, Failure> {
-        let state = self.state.lock().await;
-        let (client, _) = state.as_ref().ok_or_else(closed)?;
-        Ok(client.clone())
+    fn parts(&self) -> Result<(Client, SessionManager), Failure> {
+        self.state.lock().clone().ok_or_else(closed)
+    }
+
+    pub fn client(&self) -> Result<Client, Failure> {
+        Ok(self.parts()?.0)
+    }
+
+    pub fn sessions(&self) -> Result<SessionManager, Failure> {
+        Ok(self.parts()?.1)
+    }
+
+    pub async fn session(&self) -> Result<Session, Failure> {
+        Ok(self.sessions()?.session().await?)
     }
 
     pub fn session_builder(&self, client: &Client) -> SessionBuilder {
-        let mut builder = Session::builder(client).ttl(self.ttl);
-        if let Some(timeout) = self.close_timeout {
-            builder = builder.close_timeout(timeout);
-        }
-        builder.label(Session::process_label())
-    }
-
-    /// Returns the session, and opens a new one if the previous one has ended.
-    pub async fn session(&self) -> Result<Session, Failure> {
-        let mut state = self.state.lock().await;
-        let (client, session) = state.as_mut().ok_or_else(closed)?;
-        if let Some(session) = session.as_ref().filter(|session| session.is_alive()) {
-            return Ok(session.clone());
-        }
-        let opened = self.session_builder(client).open().await?;
-        Ok(session.insert(opened).clone())
-    }
-
-    /// Like `session`, but retries until the cluster is reachable.
-    pub async fn session_after_outage(&self) -> Result<Session, Failure> {
-        loop {
-            match self.session().await {
-                Err(failure) if matches!(failure.name, "Unavailable" | "OutcomeUnknown") => {}
-                result => return result,
-            }
-        }
+        session_builder(client, self.ttl, self.close_timeout)
     }
 
     /// Returns whether the shutdown has finished, which it has not inside running work.
     pub async fn close(&self) -> Result<bool, Error> {
-        let Some((_, Some(session))) = self.state.lock().await.take() else {
+        let Some((_, sessions)) = self.state.lock().take() else {
             return Ok(true);
         };
-        session.clone().close().await?;
-        Ok(!session.is_alive())
+        sessions.close().await?;
+        Ok(!sessions.current().is_some_and(|it| it.is_alive()))
     }
+}
+
+fn session_builder(
+    client: &Client,
+    ttl: Duration,
+    close_timeout: Option<Duration>,
+) -> SessionBuilder {
+    let mut builder = Session::builder(client).ttl(ttl);
+    if let Some(timeout) = close_timeout {
+        builder = builder.close_timeout(timeout);
+    }
+    builder.label(Session::process_label())
 }
 
 pub fn closed() -> Failure {

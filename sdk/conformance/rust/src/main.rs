@@ -139,7 +139,7 @@ impl Driver {
             }
             Command::Lead { name, value } => self.lead(id, &name, &value).await?,
             Command::Config { prefix } => {
-                let client = self.connection.client().await?;
+                let client = self.connection.client()?;
                 let mut config = Config::<BTreeMap<String, String>>::open(&client, prefix).await?;
                 let mut values = config.get();
                 loop {
@@ -171,7 +171,7 @@ impl Driver {
                 return Ok(json!({"shard": shard_of(key.as_bytes(), count).to_string()}));
             }
             Command::OwnerOf { group, key } => {
-                let group = ShardGroup::new(&self.connection.client().await?, group)?;
+                let group = ShardGroup::new(&self.connection.client()?, group)?;
                 if let Some(owner) = group.owner_of(&key).await? {
                     return Ok(json!({
                         "shard": owner.shard,
@@ -256,14 +256,10 @@ impl Driver {
                 }
             }
         };
-        loop {
-            let session = self.connection.session_after_outage().await?;
-            match session.election(name.to_owned()).lead(value, term).await {
-                // A candidate ends with its session, and the application starts the next one.
-                Err(Error::Lost(reason)) if reason != LossReason::Enclosing => {}
-                result => return Err(result?),
-            }
-        }
+        let candidate = |session: Session| async move {
+            session.election(name.to_owned()).lead(value, term).await
+        };
+        Err(self.connection.sessions()?.run(candidate).await?)
     }
 
     async fn cancelled(&self, id: u64) {
@@ -359,19 +355,16 @@ impl Driver {
             Settled::Error(error) => emit(Some(id), "error", Failure::from(error.clone()).fields()),
             _ => {}
         };
-        loop {
-            let session = self.connection.session_after_outage().await?;
+        let handler = &handler;
+        let worker = |session: Session| async move {
             let worker = session.queue(queue)?.worker();
             let worker = worker
                 .concurrency(concurrency)
                 .grace(Duration::from_millis(grace_ms));
             let worker = worker.stop_timeout(STOP_TIMEOUT).on_settled(report);
-            match worker.run(handler.clone(), self.cancelled(id)).await {
-                // A worker ends with its session, and the application starts the next one.
-                Err(Error::Lost(reason)) if reason != LossReason::Enclosing => {}
-                result => return Ok(result?),
-            }
-        }
+            worker.run(handler.clone(), self.cancelled(id)).await
+        };
+        Ok(self.connection.sessions()?.run(worker).await?)
     }
 
     async fn shards(
@@ -392,7 +385,7 @@ impl Driver {
                 }
             }
         };
-        let client = self.connection.client().await?;
+        let client = self.connection.client()?;
         let worker = ShardGroup::new(&client, group)?
             .worker()
             .id(worker)

@@ -1,0 +1,182 @@
+//! [`SessionManager`]: replaces a lost session, and restarts the work that ended with it.
+
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, watch};
+
+use super::{Enclosing, LossReason, Session, SessionBuilder, SessionState};
+use crate::Error;
+use crate::retry::{Backoff, is_outage};
+
+/// Keeps one session open for a process, and replaces it after a loss. Cheap to clone.
+///
+/// A [`Session`] ends permanently in an outage that is longer than its TTL, and so do its candidates and job workers. Start them
+/// with [`run`](Self::run) to make them outlive any outage. Shard workers, service registrations and group memberships need no
+/// manager, because they replace their own leases.
+///
+/// ```no_run
+/// use baton_recipes::{ActiveJob, Error, Session, SessionManager};
+///
+/// # async fn example(client: baton_client::Client) -> Result<(), Error> {
+/// let sessions = SessionManager::new(Session::builder(&client));
+/// let worker = sessions.run(|session| async move {
+///     let handler = |job: ActiveJob| async move {
+///         println!("{:?}", job.payload());
+///         Ok::<_, Error>(())
+///     };
+///     session.queue("mail")?.worker().run(handler, std::future::pending()).await
+/// });
+/// tokio::pin!(worker);
+/// tokio::select! {
+///     failed = &mut worker => failed,
+///     // The worker ends with `Lost(Closed)` once its handlers have returned.
+///     _ = tokio::signal::ctrl_c() => tokio::join!(sessions.close(), worker).0,
+/// }
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct SessionManager {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    builder: SessionBuilder,
+    state: watch::Sender<State>,
+    /// Makes concurrent callers share one new session.
+    opening: Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    session: Option<Session>,
+    is_closed: bool,
+}
+
+impl SessionManager {
+    /// Returns a manager that opens its sessions with `builder`. Sends no request.
+    pub fn new(builder: SessionBuilder) -> Self {
+        let inner = Arc::new(Inner {
+            builder,
+            state: watch::Sender::default(),
+            opening: Mutex::default(),
+        });
+        Self { inner }
+    }
+
+    /// Returns the most recent session, which may have ended, or `None` before the first one. Sends no request.
+    pub fn current(&self) -> Option<Session> {
+        self.inner.state.borrow().session.clone()
+    }
+
+    /// Returns the current session if it is alive, and otherwise opens a new one.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] once the manager is closed and its session has ended, and the same as [`SessionBuilder::open`].
+    pub async fn session(&self) -> Result<Session, Error> {
+        if let Some(session) = self.current().filter(Session::is_alive) {
+            return Ok(session);
+        }
+        tokio::select! {
+            biased;
+            () = self.closed() => Err(Error::Lost(LossReason::Closed)),
+            session = self.replace() => session,
+        }
+    }
+
+    /// Runs `work` with a live session, and runs it again whenever it fails because its session expired or was revoked, or with a
+    /// transient client error. Waits for as long as the cluster is unreachable. Any other result of `work` is returned.
+    ///
+    /// `work` is never cancelled, so it must end when its session does, as [`Election::lead`](crate::Election::lead) and
+    /// [`Worker::run`](crate::Worker::run) do. Return the application's own errors inside `T`. Dropping the future drops `work`.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the manager is closed or an enclosing hold is lost, and the permanent errors of `work` and of
+    /// [`SessionBuilder::open`].
+    pub async fn run<F, T>(&self, mut work: impl FnMut(Session) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let enclosing = Enclosing::current();
+        let (mut backoff, mut has_failed) = (Backoff::new(), false);
+        loop {
+            let session = async {
+                if has_failed {
+                    backoff.pause().await;
+                }
+                self.session().await
+            };
+            let session = tokio::select! {
+                biased;
+                reason = enclosing.lost() => return Err(Error::Lost(reason)),
+                () = self.closed() => return Err(Error::Lost(LossReason::Closed)),
+                session = session => session,
+            };
+            let is_reported = has_failed && session.is_err();
+            let result = match session {
+                Ok(session) => work(session).await,
+                Err(error) => Err(error),
+            };
+            match result {
+                Err(error) if !is_outage(&error) => return Err(error),
+                Err(error) if is_reported => tracing::debug!("cannot open a session: {error}"),
+                Err(error) => tracing::warn!("retrying once a session is available: {error}"),
+                Ok(done) => return Ok(done),
+            }
+            has_failed = true;
+        }
+    }
+
+    /// [Closes](Session::close) the current session, which stops its candidates and workers, and opens no other.
+    ///
+    /// # Errors
+    /// As [`Session::close`].
+    pub async fn close(&self) -> Result<(), Error> {
+        self.inner.state.send_modify(|state| state.is_closed = true);
+        match self.current() {
+            Some(session) => session.close().await,
+            None => Ok(()),
+        }
+    }
+
+    async fn closed(&self) {
+        let mut state = self.inner.state.subscribe();
+        let _ = state.wait_for(|state| state.is_closed).await;
+    }
+
+    async fn replace(&self) -> Result<Session, Error> {
+        let _opening = self.inner.opening.lock().await;
+        if let Some(session) = self.current()
+            && !has_ended(&session).await
+        {
+            return Ok(session);
+        }
+        let session = self.inner.builder.clone().open().await?;
+        let mut result = Err(Error::Lost(LossReason::Closed));
+        self.inner.state.send_if_modified(|state| {
+            if !state.is_closed {
+                result = Ok(state.session.insert(session).clone());
+            }
+            false
+        });
+        result
+    }
+}
+
+/// Waits for the keep-alive task's verdict on a passed deadline. A late renewal can still extend it, and `close` would not reach
+/// the work of a replaced session.
+async fn has_ended(session: &Session) -> bool {
+    let mut state = session.state();
+    loop {
+        if matches!(*state.borrow_and_update(), SessionState::Lost(_)) {
+            return true;
+        }
+        if session.is_alive() {
+            return false;
+        }
+        // Cannot fail, because `session` owns the sender.
+        let _ = state.changed().await;
+    }
+}

@@ -1,0 +1,90 @@
+//! `SessionManager`: work that outlives its session.
+
+use std::future::pending;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use baton_client::Client;
+use baton_recipes::{Error, Grant, LossReason, Session, SessionManager};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::support::{Server, on_both};
+
+fn manager(client: &Client) -> SessionManager {
+    SessionManager::new(Session::builder(client).ttl(Duration::from_secs(3)))
+}
+
+/// Spawns a candidate, and returns it with a receiver of its terms.
+fn candidate(
+    sessions: &SessionManager,
+) -> (
+    JoinHandle<Result<(), Error>>,
+    mpsc::UnboundedReceiver<Grant>,
+) {
+    let (sessions, (elected, terms)) = (sessions.clone(), mpsc::unbounded_channel());
+    let task = tokio::spawn(async move {
+        let elected = &elected;
+        let lead = |session: Session| async move {
+            let election = session.election("e");
+            let led = election.lead("", |leadership| {
+                elected.send(leadership.grant().clone()).unwrap();
+                pending::<ControlFlow<()>>()
+            });
+            led.await
+        };
+        sessions.run(lead).await
+    });
+    (task, terms)
+}
+
+on_both! {
+    async fn a_candidate_outlives_an_outage_longer_than_the_ttl(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        let (task, mut terms) = candidate(&manager(&client));
+        let first = terms.recv().await.unwrap();
+        proxy.cut();
+        server.wait_for_count("e/", 0).await;
+        proxy.heal();
+        assert_ne!(terms.recv().await.unwrap().session().id(), first.session().id());
+        task.abort();
+    }
+
+    async fn closing_ends_a_candidate_during_an_outage(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        let sessions = manager(&client);
+        let (task, mut terms) = candidate(&sessions);
+        let first = terms.recv().await.unwrap();
+        proxy.cut();
+        first.lost().await;
+        let closing = tokio::spawn(async move { sessions.close().await });
+        assert!(matches!(task.await.unwrap(), Err(Error::Lost(LossReason::Closed))));
+        closing.abort();
+    }
+
+    async fn a_permanent_error_is_returned(server: Server) {
+        let sessions = manager(&server.client);
+        let result = sessions.run(|_| async { Err::<(), _>(Error::Config("boom".to_owned())) }).await;
+        assert!(matches!(result, Err(Error::Config(_))), "{result:?}");
+    }
+
+    async fn work_does_not_restart_inside_a_lost_hold(server: Server) {
+        let (sessions, outer) = (manager(&server.client), server.session().await);
+        let (server, sessions) = (&server, &sessions);
+        let (ended, mut result) = mpsc::unbounded_channel();
+        let mutex = outer.mutex("m");
+        let block = mutex.run(|grant| async move {
+            let grant = &grant;
+            let work = |session: Session| async move {
+                assert!(grant.is_held());
+                server.revoke(&session).await;
+                // Loses the enclosing hold without yielding, so that `Mutex::run` cannot drop its body first.
+                grant.session().clone().detach();
+                Err::<(), _>(Error::Lost(LossReason::Revoked))
+            };
+            ended.send(sessions.run(work).await).unwrap();
+        });
+        block.await.unwrap_err();
+        assert!(matches!(result.try_recv(), Ok(Err(Error::Lost(LossReason::Enclosing)))));
+    }
+}
