@@ -30,6 +30,7 @@ export class Leadership extends Hold {
   }
 }
 
+/** @inline */
 type Callback<T> = (leadership: Leadership) => T | PromiseLike<T>;
 
 /** A leader election. Candidates lead in FIFO order. */

@@ -30,6 +30,7 @@ export {
   QuotaExceeded,
   Unavailable,
   Unsupported,
+  type BatonErrorOptions,
   type LostCode,
 } from "./errors.js";
 export type { Hold, Write } from "./hold.js";

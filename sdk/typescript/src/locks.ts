@@ -23,6 +23,7 @@ export interface LockOptions extends WaitOptions {
   steal?: false | undefined;
 }
 
+/** @inline */
 type Waiting = LockOptions & { ifAvailable?: false | undefined };
 
 /** A holder of a lock, or a waiter. */
@@ -54,6 +55,7 @@ export class Lock extends Hold {
   }
 }
 
+/** @inline */
 type Callback<L, T> = (lock: L) => T | PromiseLike<T>;
 
 /** Cluster-wide locks. They are FIFO and not reentrant. */

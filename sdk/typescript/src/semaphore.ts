@@ -15,6 +15,7 @@ export interface PermitOptions extends WaitOptions {
   value?: string | undefined;
 }
 
+/** @inline */
 type Callback<T> = (hold: Hold) => T | PromiseLike<T>;
 
 /** A cluster-wide FIFO semaphore. */
