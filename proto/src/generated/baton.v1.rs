@@ -431,7 +431,7 @@ pub struct Place {
     #[prost(bool, tag = "12")]
     pub release_requested: bool,
     /// The key, if it belongs to no holder or waiter. Such a key blocks the wait queue until it is deleted, for example with
-    /// `Release`. Set only by `ListLocks` and `DescribeLock`.
+    /// `Release`.
     #[prost(bytes = "bytes", tag = "13")]
     pub foreign_key: ::prost::bytes::Bytes,
 }
@@ -2926,6 +2926,12 @@ pub struct AcquireRequest {
     pub instance: ::core::option::Option<Instance>,
     #[prost(string, tag = "16")]
     pub member: ::prost::alloc::string::String,
+    /// Priority of a candidate in an `election`, as in `HoldRequest`. Check for the capability `session-priorities` first, because
+    /// older members ignore this field. A waiting candidate is elected while `WatchSession` is open, or by `HandOver`. If another
+    /// hold of the session waits in this election with the same priority, the call waits up to 2 s for its release, and then
+    /// fails with `CONFLICT`. That error has no effect, so the call can be retried with the same ID.
+    #[prost(uint32, optional, tag = "19")]
+    pub priority: ::core::option::Option<u32>,
     /// Resource to acquire. Required.
     #[prost(oneof = "acquire_request::What", tags = "3, 4, 5, 6, 7, 17")]
     pub what: ::core::option::Option<acquire_request::What>,
@@ -2960,7 +2966,8 @@ pub struct HoldStatus {
     /// Current state.
     #[prost(enumeration = "hold_status::State", tag = "2")]
     pub state: i32,
-    /// Fencing token of the hold, which is fixed when it joins the wait queue.
+    /// Fencing token of the hold, which is fixed when it joins the wait queue. A candidate with a priority gets a new token and
+    /// a new `key` when it is elected, so take both from the `HELD` status.
     #[prost(int64, tag = "3")]
     pub fencing_token: i64,
     /// Key that represents the hold, as in `Held`.

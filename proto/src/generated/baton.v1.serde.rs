@@ -762,6 +762,9 @@ impl serde::Serialize for AcquireRequest {
         if !self.member.is_empty() {
             len += 1;
         }
+        if self.priority.is_some() {
+            len += 1;
+        }
         if self.what.is_some() {
             len += 1;
         }
@@ -808,6 +811,9 @@ impl serde::Serialize for AcquireRequest {
         if !self.member.is_empty() {
             struct_ser.serialize_field("member", &self.member)?;
         }
+        if let Some(v) = self.priority.as_ref() {
+            struct_ser.serialize_field("priority", v)?;
+        }
         if let Some(v) = self.what.as_ref() {
             match v {
                 acquire_request::What::Lock(v) => {
@@ -853,6 +859,7 @@ impl<'de> serde::Deserialize<'de> for AcquireRequest {
             "limit",
             "instance",
             "member",
+            "priority",
             "lock",
             "election",
             "semaphore",
@@ -876,6 +883,7 @@ impl<'de> serde::Deserialize<'de> for AcquireRequest {
             Limit,
             Instance,
             Member,
+            Priority,
             Lock,
             Election,
             Semaphore,
@@ -915,6 +923,7 @@ impl<'de> serde::Deserialize<'de> for AcquireRequest {
                             "limit" => Ok(GeneratedField::Limit),
                             "instance" => Ok(GeneratedField::Instance),
                             "member" => Ok(GeneratedField::Member),
+                            "priority" => Ok(GeneratedField::Priority),
                             "lock" => Ok(GeneratedField::Lock),
                             "election" => Ok(GeneratedField::Election),
                             "semaphore" => Ok(GeneratedField::Semaphore),
@@ -952,6 +961,7 @@ impl<'de> serde::Deserialize<'de> for AcquireRequest {
                 let mut limit__ = None;
                 let mut instance__ = None;
                 let mut member__ = None;
+                let mut priority__ = None;
                 let mut what__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -1037,6 +1047,14 @@ impl<'de> serde::Deserialize<'de> for AcquireRequest {
                             }
                             member__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Priority => {
+                            if priority__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("priority"));
+                            }
+                            priority__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
                         GeneratedField::Lock => {
                             if what__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("lock"));
@@ -1088,6 +1106,7 @@ impl<'de> serde::Deserialize<'de> for AcquireRequest {
                     limit: limit__.unwrap_or_default(),
                     instance: instance__,
                     member: member__.unwrap_or_default(),
+                    priority: priority__,
                     what: what__,
                 })
             }

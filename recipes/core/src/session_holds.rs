@@ -5,6 +5,8 @@
 //! baton.recipes/lanes/<lease>/holds/<id>             a `HoldRecord`, created together with the hold's keys
 //! baton.recipes/lanes/<lease>/links/<parent>-<id>    created together with a hold that has a parent
 //! baton.recipes/lanes/<lease>/registrations/<key>    rewritten by each hold that registers <key>
+//! baton.recipes/lanes/<lease>/terms/<id>             created together with the leader key of a candidate with a priority
+//! baton.recipes/lanes/<lease>/terms/<id>-<token>     the same for a leader key that a handover has created at <token>
 //! ```
 //!
 //! These keys are among the session's lanes, so permissions on session keys cover them.
@@ -15,6 +17,9 @@
 //!
 //! Links let deadlock detection find a hold's children by key prefix, and its parent by create revision, without reading all
 //! records of the session.
+//!
+//! The record of a candidate with a priority names only the candidate's key. Other holds of the session may use the same leader
+//! key at other times, so the hold's [`Stage`] identifies its leader key by create revision.
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
@@ -26,7 +31,7 @@ use prost::Message;
 
 use crate::txn::{delete, get, if_attached, if_created, if_modified, nested, put, response, when};
 use crate::wait_queue::lock::MULTI_LOCK_MAX;
-use crate::wait_queue::{Plan, Position, keys};
+use crate::wait_queue::{Plan, Position, election, keys};
 
 /// Maximum size of a session's label.
 pub const LABEL_BYTES_MAX: usize = 1024;
@@ -62,7 +67,7 @@ fn link_key(lease: i64, id: u64, record: &HoldRecord) -> Option<Bytes> {
     (record.parent != 0).then(|| key(record.parent).into())
 }
 
-/// Returns the hold's ID in the key of a record, or the parent's ID in the key of a link.
+/// Returns the hold's ID in the key of a record or a term, or the parent's ID in the key of a link.
 pub fn leading_id(key: &[u8]) -> Option<u64> {
     let (_, name) = keys::split_last(key)?;
     let digits = name.split(|byte| *byte == b'-').next()?;
@@ -75,6 +80,25 @@ pub fn registration_key(lease: i64, key: &[u8]) -> Bytes {
     [directory.as_bytes(), b"/registrations/", key]
         .concat()
         .into()
+}
+
+/// Returns the directory of a session's terms.
+pub fn terms(lease: i64) -> String {
+    format!("{}/terms", keys::lanes(lease))
+}
+
+/// Returns the key that a promotion creates, which is also the prefix of the hold's term after a handover.
+pub fn term_key(lease: i64, id: u64) -> Bytes {
+    format!("{}/{}", terms(lease), sortable(id)).into()
+}
+
+/// Returns the leader's fencing token, given the key of its term and the create revision of that key.
+pub fn term_token(key: &[u8], created: i64) -> Option<i64> {
+    let (_, name) = keys::split_last(key)?;
+    match str::from_utf8(name).ok()?.split_once('-') {
+        Some((_, token)) => token.parse().ok(),
+        None => Some(created),
+    }
 }
 
 /// Formats an ID so that byte order is numeric order.
@@ -103,6 +127,24 @@ fn if_unused(lease: i64, id: u64) -> Compare {
     }
 }
 
+/// The progress of a hold that began as a candidate with a priority. It only moves forward.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The candidate's key is unchanged.
+    Waiting,
+    /// The hold has become the leader, and leads for as long as `key` has the create revision `token`.
+    Elected {
+        /// The leader key.
+        key: Bytes,
+        /// The leader's fencing token.
+        token: i64,
+        /// The key of the term, or `None` after a handover that has yet to be [settled](StoredHold::settle).
+        term: Option<Bytes>,
+    },
+    /// The candidate's key was deleted without an election.
+    Removed,
+}
+
 /// A hold as it is stored.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredHold {
@@ -110,10 +152,12 @@ pub struct StoredHold {
     pub lease: i64,
     /// The ID that the client chose.
     pub id: u64,
-    /// The fencing token.
+    /// The create revision of the record and its keys. See [`held`](Self::held) for the fencing token.
     pub token: i64,
     /// The record, which has at least one key.
     pub record: HoldRecord,
+    /// The stage of a [candidate](Self::candidate), once the caller has looked it up.
+    pub stage: Option<Stage>,
 }
 
 impl StoredHold {
@@ -134,7 +178,66 @@ impl StoredHold {
             id,
             token: pair.create_revision,
             record,
+            stage: None,
         })
+    }
+
+    /// Returns the hold's current keys and their create revision, which is the fencing token.
+    pub fn held(&self) -> (&[Bytes], i64) {
+        match &self.stage {
+            Some(Stage::Elected { key, token, .. }) => (std::slice::from_ref(key), *token),
+            _ => (&self.record.keys, self.token),
+        }
+    }
+
+    /// Returns the key with which the hold began, if it began as a candidate with a priority.
+    pub fn candidate(&self) -> Option<&Bytes> {
+        let key = self.record.keys.first()?;
+        (self.record.kind() == Kind::Election && key.starts_with(keys::CANDIDATES.as_bytes()))
+            .then_some(key)
+    }
+
+    /// Returns the transaction that makes a waiting candidate the leader, if it is the best. `candidate` is the hold's key.
+    pub fn promote(&self, candidate: &KeyValue) -> Option<TxnRequest> {
+        let (election, leader) = election::leader_key_of(&candidate.key)?;
+        let mut conditions = election::if_best(&election, &candidate.key, self.token);
+        conditions.push(if_modified(&candidate.key, self.token));
+        let writes = vec![
+            put(&leader, candidate.value.clone(), self.lease),
+            delete(&candidate.key),
+            put(&term_key(self.lease, self.id), Bytes::new(), self.lease),
+        ];
+        Some(when(conditions, writes))
+    }
+
+    /// Returns the transaction that replaces `candidate`, the hold's key that a handover has rewritten, with the key of its term.
+    /// The client that hands over cannot write that key, because it may be another user's or know nothing of sessions.
+    pub fn settle(&self, candidate: &KeyValue) -> Option<TxnRequest> {
+        let (_, leader) = election::leader_key_of(&candidate.key)?;
+        let token = candidate.mod_revision;
+        let outcome = if candidate.version == 2 {
+            let suffix = format!("-{token}");
+            let term = [&term_key(self.lease, self.id), suffix.as_bytes()].concat();
+            put(&term.into(), Bytes::new(), self.lease)
+        } else {
+            // A second handover means that the hold has lost its first term.
+            delete_if_own(&leader, token)
+        };
+        let is_unchanged = vec![
+            if_created(&candidate.key, self.token),
+            if_modified(&candidate.key, token),
+        ];
+        Some(when(is_unchanged, vec![outcome, delete(&candidate.key)]))
+    }
+
+    /// Condition that a candidate has not advanced beyond its `stage`, or `None` if it cannot advance.
+    fn if_same_stage(&self) -> Option<Compare> {
+        match self.stage.as_ref()? {
+            Stage::Waiting | Stage::Elected { term: None, .. } => {
+                Some(if_modified(self.candidate()?, self.held().1))
+            }
+            Stage::Elected { .. } | Stage::Removed => None,
+        }
     }
 
     /// Returns the key of a service instance or a group member, or `None` if the hold is in a wait queue.
@@ -147,7 +250,9 @@ impl StoredHold {
     /// has no put, so a full store accepts it.
     pub fn abandon(&self) -> TxnRequest {
         let record = record_key(self.lease, self.id);
-        when(vec![if_created(&record, self.token)], self.delete_keys())
+        let mut conditions = vec![if_created(&record, self.token)];
+        conditions.extend(self.if_same_stage());
+        when(conditions, self.delete_keys())
     }
 
     /// Whether a successful [`end`] or [`abandon`](Self::abandon) found that a key of the hold was already gone.
@@ -156,11 +261,16 @@ impl StoredHold {
         deletions.any(|deletion| !deletion.succeeded)
     }
 
-    /// Returns one nested transaction for each key, which deletes the key if it still belongs to this hold.
+    /// Returns one nested transaction for each key, which deletes the key if it still belongs to this hold. For an elected
+    /// candidate, the deletion of the key that identifies its term follows.
     fn delete_keys(&self) -> Vec<RequestOp> {
         let Some(key) = self.registered_key() else {
-            let delete = |key| nested(when(vec![if_created(key, self.token)], vec![delete(key)]));
-            return self.record.keys.iter().map(delete).collect();
+            let (keys, token) = self.held();
+            let mut ops = Vec::from_iter(keys.iter().map(|key| delete_if_own(key, token)));
+            if let Some(Stage::Elected { term, .. }) = &self.stage {
+                ops.extend(term.as_ref().or(self.candidate()).map(delete));
+            }
+            return ops;
         };
         let registration = registration_key(self.lease, key);
         let is_latest = if_modified(&registration, self.token);
@@ -172,6 +282,10 @@ impl StoredHold {
             failure: vec![nested(when(vec![is_latest], vec![forget()]))],
         })]
     }
+}
+
+fn delete_if_own(key: &Bytes, token: i64) -> RequestOp {
+    nested(when(vec![if_created(key, token)], vec![delete(key)]))
 }
 
 /// One attempt to create a hold.
@@ -269,21 +383,28 @@ impl Attempt {
                 is_immediate,
                 ..self.record
             },
+            stage: None,
         })
     }
 }
 
-/// Returns the transaction that ends a hold. `record` is the hold's record as the caller has read it, and the transaction fails
-/// if that is outdated.
-pub fn end(lease: i64, id: u64, record: Option<&KeyValue>) -> TxnRequest {
+/// Returns the transaction that ends a hold. `record` is the hold's record as the caller has read it, and `hold` is parsed from
+/// it. The transaction fails if either is outdated.
+pub fn end(
+    lease: i64,
+    id: u64,
+    record: Option<&KeyValue>,
+    hold: Option<&StoredHold>,
+) -> TxnRequest {
     let key = record_key(lease, id);
-    let hold = record.and_then(StoredHold::parse);
-    let mut ops = Vec::from_iter(hold.iter().flat_map(StoredHold::delete_keys));
+    let mut ops = hold.map(StoredHold::delete_keys).unwrap_or_default();
     let link = hold.and_then(|hold| link_key(lease, id, &hold.record));
     ops.extend(link.iter().map(delete));
     ops.extend(record.map(|_| delete(&key)));
     let retire = when(vec![if_unused(lease, id)], vec![set_ended(lease, id)]);
     ops.push(nested(retire));
     let created = record.map_or(0, |record| record.create_revision);
-    when(vec![if_created(&key, created)], ops)
+    let mut conditions = vec![if_created(&key, created)];
+    conditions.extend(hold.and_then(StoredHold::if_same_stage));
+    when(conditions, ops)
 }

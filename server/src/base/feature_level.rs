@@ -45,6 +45,8 @@ pub const WITH_QUEUE_STEPS: u32 = 12;
 pub const WITH_SESSIONS: u32 = baton_state_machine::NUMBERED_WRITERS_LEVEL;
 /// First feature level at which a session is bound to its user and auth token.
 pub const WITH_SESSION_BINDINGS: u32 = 14;
+/// First feature level at which a session's hold can be a candidate with a priority. Older releases would report it as the leader.
+pub const WITH_SESSION_PRIORITIES: u32 = 14;
 /// First feature level at which each user has its own request IDs, and a late retry fails instead of taking effect again.
 pub const WITH_SCOPED_REQUEST_IDS: u32 = baton_state_machine::SCOPED_REQUEST_IDS_LEVEL;
 /// First feature level at which job metadata counts toward a byte quota.

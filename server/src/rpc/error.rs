@@ -128,6 +128,7 @@ pub enum RpcError {
     PartlyPushed(Code, Arc<str>),
     QueueStepsUnsupported,
     SessionsUnsupported,
+    SessionPrioritiesUnsupported,
     ShardGroupNotFound(Arc<str>),
     ShardNotFound(Arc<str>),
     ShardGroupInUse,
@@ -136,6 +137,8 @@ pub enum RpcError {
     StaleHoldId(u64),
     /// The session's hold with this ID is for another resource.
     HoldIdInUse(u64),
+    /// Another hold of the session has the candidate's key.
+    AlreadyCandidate,
     // Requests sent to the wrong member.
     NotLeader,
     NotForLearner,
@@ -487,6 +490,14 @@ impl RpcError {
                 Unimplemented,
                 "baton: client-renewed sessions are unavailable until all members are upgraded",
             ),
+            Self::SessionPrioritiesUnsupported => (
+                Unimplemented,
+                "baton: election priorities in sessions are unavailable until all members are upgraded",
+            ),
+            Self::AlreadyCandidate => (
+                FailedPrecondition,
+                "baton: the session is already a candidate in this election with this priority; release that hold first",
+            ),
             Self::StaleHoldId(_) => (Aborted, "baton: stale hold ID"),
             Self::HoldIdInUse(_) => (FailedPrecondition, "baton: hold ID in use"),
             Self::SessionDenied => (
@@ -707,6 +718,7 @@ impl RpcError {
             | Self::NoSuccessor
             | Self::RetryDiffers
             | Self::HoldIdInUse(_)
+            | Self::AlreadyCandidate
             | Self::BadLeaderTransferee
             | Self::MemberExists
             | Self::PeerUrlExists
@@ -768,6 +780,7 @@ impl RpcError {
             | Self::UnknownMethod
             | Self::QueueStepsUnsupported
             | Self::SessionsUnsupported
+            | Self::SessionPrioritiesUnsupported
             | Self::MembersTooOld
             | Self::DowngradeNotEnabled => Reason::Unsupported,
             Self::SupersededByRetry => Reason::Superseded,

@@ -5,6 +5,7 @@ mod fixture;
 mod limits;
 mod numbered_writers;
 mod permissions;
+mod priorities;
 mod shards;
 mod tokens;
 

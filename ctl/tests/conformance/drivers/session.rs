@@ -68,7 +68,6 @@ fn merge(holds: &watch::Sender<Holds>, status: pb::HoldStatus) {
 }
 
 fn acquire_request(hold: pb::HoldRequest) -> pb::AcquireRequest {
-    assert_eq!(hold.priority, None, "`Acquire` takes no priority");
     pb::AcquireRequest {
         what: hold.what.map(|what| match what {
             What::Lock(name) => acquire_request::What::Lock(name),
@@ -86,6 +85,7 @@ fn acquire_request(hold: pb::HoldRequest) -> pb::AcquireRequest {
         limit: hold.limit,
         instance: hold.instance,
         member: hold.member,
+        priority: hold.priority,
         ..Default::default()
     }
 }

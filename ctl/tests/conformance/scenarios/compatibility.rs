@@ -65,7 +65,7 @@ RGC- *-lock/+readers/0/# (leased) =
 ---S *-lock/+readers/1/# (leased) =
 -G-S *-service/a:1 (leased) = {"Addr":"a:1","Metadata":{"zone":"x"},"Op":0,"Weight":1}
 R-C- *-service/a:1 (leased) = {"Op":0,"Addr":"a:1","Metadata":{"zone":"x"},"Weight":1}
-RGC- baton.recipes/candidates/*-election/00007/# (leased) = next
+RGCS baton.recipes/candidates/*-election/00007/# (leased) = next
 RGCS baton.recipes/counter/* = 5
 ---S baton.recipes/lanes/#/registrations/*-group/ann (leased) =
 ---S baton.recipes/lanes/#/registrations/*-service/a:1 (leased) =
@@ -170,11 +170,7 @@ scenarios! {
             t.named("*-group").acquire(Member("ann", "busy")).await,
             t.named("*-idle").enqueue(Job).await,
         ];
-        let _candidate = match t.driver {
-            // `Acquire` takes no priority.
-            "session" => None,
-            _ => Some(t.named("*-election").enqueue(Leadership("next", Some(7))).await),
-        };
+        let _candidate = t.named("*-election").enqueue(Leadership("next", Some(7))).await;
         t.named("*-barrier").call(CloseBarrier).await;
         t.call(Add(5)).await;
         t.call(Arrive("ann", 2)).await;

@@ -245,8 +245,8 @@ scenarios! {
 }
 
 scenarios! {
-    // `Acquire` and `Campaign` take no priority.
-    all - session - lock_service - lock_service_etcd;
+    // `Campaign` takes no priority.
+    all - lock_service - lock_service_etcd;
 
     async fn election_priority_orders_candidates_but_never_deposes_the_leader(t: Test) {
         let mut leader = t.acquire(Leadership("a", Some(9))).await;

@@ -16,11 +16,15 @@
 //! A multi-lock creates its keys in one transaction. Two multi-locks therefore have the same order in every queue that they
 //! share, and cannot deadlock.
 
+use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
+use super::election;
 use super::keys::{self, Range};
 use crate::RESERVED;
 use crate::name::{READERS, WRITERS};
+use crate::txn::{delete, if_created, nested, when};
 
 /// Maximum number of locks in a multi-lock. etcd allows 128 operations in a transaction, and each lock needs two.
 pub const MULTI_LOCK_MAX: usize = 60;
@@ -131,6 +135,22 @@ pub fn holder_count(mut is_reader: impl Iterator<Item = bool>) -> usize {
         Some(false) => 1,
         Some(true) => 1 + is_reader.take_while(|is_reader| *is_reader).count(),
     }
+}
+
+/// Deletes all keys of one holder, waiter or candidate, or none of them. A candidate also loses a leader key that a handover has
+/// just created, which it could no longer recognize as its own.
+pub fn force_release(keys: &[KeyValue], create_revision: i64) -> TxnRequest {
+    let withdraw = |pair: &KeyValue| {
+        let (_, leader) = election::leader_key_of(&pair.key)?;
+        let is_rewritten = pair.mod_revision > create_revision;
+        let is_same_term = is_rewritten.then(|| if_created(&leader, pair.mod_revision));
+        let withdraw = vec![election::withdraw(&pair.key, &leader)];
+        Some(nested(when(Vec::from_iter(is_same_term), withdraw)))
+    };
+    let exist = keys.iter().map(|it| if_created(&it.key, create_revision));
+    let deletions = keys.iter().map(|pair| delete(&pair.key));
+    let ops = keys.iter().filter_map(withdraw).chain(deletions);
+    when(exist.collect(), ops.collect())
 }
 
 #[cfg(test)]

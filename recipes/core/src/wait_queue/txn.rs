@@ -63,13 +63,6 @@ pub fn found(response: &TxnResponse) -> Option<&KeyValue> {
     })
 }
 
-/// Deletes all keys of one holder or waiter, or none of them.
-pub fn force_release(keys: &[KeyValue], create_revision: i64) -> TxnRequest {
-    let keys = keys.iter().map(|pair| &pair.key);
-    let exist = keys.clone().map(|key| if_created(key, create_revision));
-    when(exist.collect(), keys.map(delete).collect())
-}
-
 /// Asks `holder` to release `name`. The request is attached to the holder's lease, so it is deleted with the session.
 pub fn request_release(name: &str, holder: &KeyValue, reason: Bytes) -> TxnRequest {
     let request = keys::release_request(name, holder.lease);

@@ -6,12 +6,13 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::txn::{delete, nested};
+use baton_recipes_core::wait_queue::lock::force_release;
 use baton_recipes_core::wait_queue::status::succession;
-use baton_recipes_core::wait_queue::txn::{force_release, put_if_created, request_release};
+use baton_recipes_core::wait_queue::txn::{put_if_created, request_release};
 use baton_recipes_core::wait_queue::{election, semaphore};
 
 use super::status::{QueueName, semaphore_directory};
-use super::wait_queue;
+use super::wait_queue::{self, Actor};
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
 use crate::core::admission::txn_cost;
@@ -186,9 +187,14 @@ impl Coordinator {
         let candidate = candidate.ok_or(RpcError::NoSuccessor)?;
         let txn = election::hand_over(&election, leader, fencing_token, &candidate);
         let handed = self.rpc.write(caller, txn).await?;
-        match handed.header.filter(|_| handed.succeeded) {
-            Some(header) => Ok(header.revision),
-            None => Err(RpcError::NoSuccessor),
+        let header = handed.header.filter(|_| handed.succeeded);
+        let token = header.ok_or(RpcError::NoSuccessor)?.revision;
+        // A session without a stream would remain a candidate, too. After a failure, its next call settles the handover.
+        let (core, created) = (self.core(), candidate.create_revision);
+        let successor = Actor::of(&core.state().read(), candidate.lease, created);
+        if let Ok(Some(hold)) = successor.stored_hold(core).await {
+            let _ = self.wait_queues.settle(hold).await;
         }
+        Ok(token)
     }
 }

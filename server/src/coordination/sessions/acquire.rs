@@ -1,5 +1,7 @@
 //! The Acquire RPC: creates a hold's keys and its record in one transaction, and reports the hold's status.
 
+use std::time::Duration;
+
 use baton_proto::log::hold_record::Kind;
 use baton_proto::log::{Caller, HoldRecord};
 use baton_proto::v1 as pb;
@@ -10,13 +12,14 @@ use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{Attempt, Entered, StoredHold, registration_key};
 use baton_recipes_core::txn::{if_modified, put};
 use baton_recipes_core::wait_queue::semaphore::Request;
-use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule};
+use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule, if_free};
 use bytes::Bytes;
 
-use super::check_id;
 use super::status::Tracked;
 use super::target::{Options, Target};
+use super::{check_id, supports};
 use crate::base::chaos::{Mutant, planted};
+use crate::base::feature_level::WITH_SESSION_PRIORITIES;
 use crate::coordination::common::lease::check_session;
 use crate::coordination::discovery::presence::Presence;
 use crate::coordination::locks::metrics::Waiting;
@@ -26,6 +29,9 @@ use crate::core::admission::txn_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 use crate::rpc::field_limits;
+
+/// How long a candidate waits for the release of the session's earlier candidate with the same key.
+const RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 /// A validated request.
 struct Acquisition<'a> {
@@ -128,6 +134,7 @@ impl<'a> Acquisition<'a> {
         loop {
             let attempt = match &self.target {
                 Target::Presence(presence) => Box::pin(self.registration(presence)).await?,
+                target if target.has_priority() => Box::pin(self.candidate(conflicts)).await?,
                 _ => self.waiter(conflicts).await?,
             };
             let (mut txn, is_last) = (attempt.txn(lease, id), attempt.is_last);
@@ -193,21 +200,55 @@ impl<'a> Acquisition<'a> {
         {
             return Ok(Attempt::refusal(self.lease));
         }
+        Ok(self.join(&positions, self.no_wait))
+    }
+
+    /// Plans the creation of these keys. A try creates them only if they acquire at once.
+    fn join(&self, positions: &[Position], is_try: bool) -> Attempt {
         let kind = match self.target {
             Target::Election(_) => Kind::Election,
             _ => Kind::Lock,
         };
         let keys = positions.iter().map(|position| position.key.clone());
         let entry = Entry {
-            positions: &positions,
+            positions,
             lease: self.lease,
             value: &self.value,
         };
-        Ok(Attempt {
+        Attempt {
             record: self.record(kind, keys.collect()),
-            plan: entry.for_session(self.no_wait),
+            plan: entry.for_session(is_try),
             is_last: self.no_wait,
-        })
+        }
+    }
+
+    /// Plans a campaign with a priority. The first attempt wins a free election as an ordinary leader, and the others join the
+    /// candidates.
+    async fn candidate(&self, conflicts: u32) -> Result<Attempt, RpcError> {
+        if !supports(self.coordinator, WITH_SESSION_PRIORITIES).await? {
+            return Err(RpcError::SessionPrioritiesUnsupported);
+        }
+        let positions = self.target.positions(self.lease, 0);
+        let candidate = &positions[0];
+        if conflicts == 0
+            && let Some(leader) = candidate.leader()
+        {
+            let mut attempt = self.join(&[leader], false);
+            attempt.plan.conditions.extend(if_free(candidate));
+            return Ok(attempt);
+        }
+        let state = self.coordinator.core().state();
+        let earlier = state.read().create_revision(&candidate.key);
+        if let Some(earlier) = earlier.filter(|_| conflicts > 1) {
+            let keys = std::slice::from_ref(&candidate.key);
+            let released = self.coordinator.wait_queues.gone(keys, earlier);
+            let released = tokio::time::timeout(RELEASE_WAIT, released).await;
+            released.map_err(|_| RpcError::AlreadyCandidate)?;
+        }
+        let mut attempt = self.join(&positions, false);
+        // Even the best candidate of a free election has yet to be promoted.
+        attempt.plan.if_free = None;
+        Ok(attempt)
     }
 
     /// Whether a try should join the semaphore's queue, where its key would delay other tries if it cannot acquire.

@@ -42,14 +42,8 @@ pub(crate) async fn open(
         let why = format!("`label` has {size} bytes, but the maximum is {LABEL_BYTES_MAX}");
         return Err(RpcError::InvalidSessionRequest(why.into()));
     }
-    let core = coordinator.core();
-    let is_supported = || coordinator.has_level(WITH_SESSIONS);
-    if !is_supported() {
-        // This member may lag.
-        core.read_barrier().await?;
-        if !is_supported() {
-            return Err(RpcError::SessionsUnsupported);
-        }
+    if !supports(coordinator, WITH_SESSIONS).await? {
+        return Err(RpcError::SessionsUnsupported);
     }
     let session = Session::open(coordinator, caller, 0, request.ttl_ms).await?;
     let txn = session_holds::open(session.lease, request.label.into());
@@ -107,6 +101,15 @@ pub(crate) async fn close(
         Ok(_) | Err(RpcError::LeaseNotFound) => Ok(pb::CloseSessionResponse {}),
         Err(error) => Err(error),
     }
+}
+
+/// Whether the cluster has reached a feature level.
+async fn supports(coordinator: &Coordinator, level: u32) -> Result<bool, RpcError> {
+    if !coordinator.has_level(level) {
+        // This member may lag.
+        coordinator.core().read_barrier().await?;
+    }
+    Ok(coordinator.has_level(level))
 }
 
 fn check_id(id: u64) -> Result<u64, RpcError> {

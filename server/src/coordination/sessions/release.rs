@@ -43,7 +43,8 @@ pub(crate) async fn release(
                 .rpc
                 .write_planned(caller, txn, Priority::Release, 0)
         };
-        let ended = write(session_holds::end(lease, id, record.as_ref())).await;
+        let stored = hold.as_ref().map(|hold| &hold.stored);
+        let ended = write(session_holds::end(lease, id, record.as_ref(), stored)).await;
         let committed = match (ended, &hold) {
             // Retiring the ID takes a put. The record also keeps the ID from being used again, and ends with the session.
             (Err(RpcError::NoSpace), Some(hold)) => Box::pin(write(hold.stored.abandon())).await?,
@@ -73,7 +74,7 @@ async fn answered_requests(
     let mut keys = hold.release_request_keys();
     keys.retain(|key| {
         let state = coordinator.core().state().read();
-        let is_newer = state.mod_revision(key) > Some(hold.stored.token);
+        let is_newer = state.mod_revision(key) > Some(hold.stored.held().1);
         is_newer && state.may_write(Some(caller), key).is_ok()
     });
     // Only holders are asked, so a waiter that gives up must leave the request to the session's holder.

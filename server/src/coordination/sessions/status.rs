@@ -1,12 +1,14 @@
 //! Derives the status of a hold from this member's state, and follows its changes.
 
 use std::pin::pin;
+use std::time::Duration;
 
+use baton_proto::log::Caller;
 use baton_proto::log::hold_record::Kind;
 use baton_proto::v1 as pb;
 use baton_proto::v1::hold_status::State;
 use baton_proto::v1::lost::Code;
-use baton_recipes_core::session_holds::{StoredHold, registration_key};
+use baton_recipes_core::session_holds::{Stage, StoredHold, registration_key};
 use baton_recipes_core::wait_queue::Position;
 use baton_recipes_core::wait_queue::foreign::ForeignKey;
 use baton_recipes_core::wait_queue::keys::release_request;
@@ -17,8 +19,11 @@ use crate::coordination::common::ChangeListener;
 use crate::coordination::discovery::presence;
 use crate::coordination::locks::metrics::{self, Waiting};
 use crate::coordination::locks::release_requests::ReleaseRequests;
-use crate::coordination::locks::wait_queue::{OnForeignKey, WaitError, Waiter};
+use crate::coordination::locks::wait_queue::{OnForeignKey, WaitError, Waiter, with_stage};
 use crate::rpc::error::RpcError;
+
+/// Delay after a failed promotion.
+const PROMOTION_RETRY: Duration = Duration::from_secs(1);
 
 /// A hold whose status this member can tell.
 pub(super) struct Tracked<'a> {
@@ -44,16 +49,27 @@ fn lost(code: Code, reason: &str) -> pb::Lost {
 
 impl<'a> Tracked<'a> {
     pub(super) fn new(coordinator: &'a Coordinator, stored: StoredHold) -> Self {
+        Self::of(coordinator, with_stage(coordinator.core(), stored))
+    }
+
+    fn of(coordinator: &'a Coordinator, stored: StoredHold) -> Self {
+        let (keys, token) = stored.held();
         let position = |key: &Bytes| Position::parse(key, stored.lease);
         let positions = match stored.registered_key() {
             Some(_) => None,
-            None => stored.record.keys.iter().map(position).collect(),
+            None => keys.iter().map(position).collect(),
         };
         Self {
             coordinator,
-            waiter: positions.map(|positions| Waiter::existing(positions, stored.token)),
+            waiter: positions.map(|positions| Waiter::existing(positions, token)),
             stored,
         }
+    }
+
+    /// Returns a candidate with a priority in its current stage.
+    async fn advanced(&self) -> Result<Self, RpcError> {
+        let settled = self.coordinator.wait_queues.settle(self.stored.clone());
+        Ok(Self::of(self.coordinator, settled.await?))
     }
 
     pub(super) fn waiter(&self) -> Option<&Waiter> {
@@ -76,13 +92,29 @@ impl<'a> Tracked<'a> {
     }
 
     fn in_state(&self, state: State) -> pb::HoldStatus {
+        let (keys, fencing_token) = self.stored.held();
         pb::HoldStatus {
             id: self.stored.id,
             state: state.into(),
-            fencing_token: self.stored.token,
-            key: self.stored.record.keys[0].clone(),
+            fencing_token,
+            key: keys[0].clone(),
             lost: (state == State::Lost).then(|| self.loss()),
             ..pb::HoldStatus::default()
+        }
+    }
+
+    fn warned(&self, warning: String) -> pb::HoldStatus {
+        pb::HoldStatus {
+            warning,
+            ..self.in_state(State::Waiting)
+        }
+    }
+
+    /// Every client handles a loss, by releasing the hold. A candidate that joins again gets an error from Acquire.
+    fn collided(&self, why: &str) -> pb::HoldStatus {
+        pb::HoldStatus {
+            lost: Some(lost(Code::Released, why)),
+            ..self.in_state(State::Lost)
         }
     }
 
@@ -98,6 +130,18 @@ impl<'a> Tracked<'a> {
 
     /// Returns the current status.
     pub(super) async fn status(&self) -> Result<pb::HoldStatus, RpcError> {
+        match self.stored.stage {
+            Some(_) => Box::pin(async { self.advanced().await?.status_in_stage().await }).await,
+            None => self.status_in_stage().await,
+        }
+    }
+
+    async fn status_in_stage(&self) -> Result<pb::HoldStatus, RpcError> {
+        match self.stored.stage {
+            Some(Stage::Waiting) => return Ok(self.in_state(State::Waiting)),
+            Some(Stage::Removed) => return Ok(self.in_state(State::Lost)),
+            Some(Stage::Elected { .. }) | None => {}
+        }
         let Some(waiter) = &self.waiter else {
             return match self.is_registered() {
                 true => self.granted().await,
@@ -124,11 +168,7 @@ impl<'a> Tracked<'a> {
                 Ok(self.in_state(State::Held))
             }
             Err(WaitError::Expired) => Ok(self.in_state(State::Lost)),
-            // Every client handles a loss, by releasing the hold. A candidate that joins again gets an error from Acquire.
-            Err(WaitError::NameCollision(why)) => Ok(pb::HoldStatus {
-                lost: Some(lost(Code::Released, &why)),
-                ..self.in_state(State::Lost)
-            }),
+            Err(WaitError::NameCollision(why)) => Ok(self.collided(&why)),
             Err(WaitError::TooManyPermits | WaitError::InvalidLimit) => Ok(pb::HoldStatus {
                 exceeds_limit: true,
                 ..self.in_state(State::Waiting)
@@ -147,18 +187,60 @@ impl<'a> Tracked<'a> {
         })
     }
 
-    /// Reports each change of the status after `known`. Returns the final status once the hold is lost.
+    /// Reports each change of the status after `known`. Returns the final status once the hold is lost. Promotes a
+    /// candidate with a priority on behalf of `caller`.
     pub(super) async fn follow(
         &self,
+        caller: &Caller,
         known: pb::HoldStatus,
         report: impl Fn(pb::HoldStatus) + Sync,
     ) -> Result<pb::HoldStatus, RpcError> {
         match &self.waiter {
-            _ if known.state() == State::Lost => {}
+            _ if known.state() == State::Lost => return Ok(known),
+            Some(_) if self.stored.stage.is_some() => {
+                return Box::pin(self.follow_candidate(caller, known, report)).await;
+            }
             Some(waiter) => return self.follow_waiter(waiter, known, report).await,
             None => Box::pin(self.follow_registration(known, report)).await?,
         }
         Ok(self.in_state(State::Lost))
+    }
+
+    async fn follow_candidate(
+        &self,
+        caller: &Caller,
+        known: pb::HoldStatus,
+        report: impl Fn(pb::HoldStatus) + Sync,
+    ) -> Result<pb::HoldStatus, RpcError> {
+        let is_waiting = known.state() == State::Waiting;
+        let waiting = is_waiting.then(|| Waiting::new(metrics::Kind::Election));
+        let warn = |key: &ForeignKey| report(self.warned(key.to_string()));
+        let wait_queues = &self.coordinator.wait_queues;
+        let mut hold = self.advanced().await?;
+        while let (Some(Stage::Waiting), Some(candidacy)) = (&hold.stored.stage, &hold.waiter) {
+            let reaction = OnForeignKey::WarnOrFail(&warn);
+            let promoted = wait_queues.promote(caller, &hold.stored, candidacy, reaction);
+            match promoted.await {
+                Ok(()) => {}
+                Err(WaitError::NameCollision(why)) => return Ok(hold.collided(&why)),
+                // A full store or quota must not end the stream, which also serves the session's other holds.
+                Err(WaitError::Failed(error)) => {
+                    report(hold.warned(format!("cannot elect the candidate yet: {error}")));
+                    tokio::time::sleep(PROMOTION_RETRY).await;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            hold = self.advanced().await?;
+        }
+        let status = hold.status_in_stage().await?;
+        let (State::Held, Some(leader)) = (status.state(), &hold.waiter) else {
+            return Ok(status);
+        };
+        if let Some(waiting) = waiting {
+            waiting.granted();
+            report(status.clone());
+        }
+        hold.follow_waiter(leader, status, report).await
     }
 
     async fn follow_waiter(
@@ -172,12 +254,7 @@ impl<'a> Tracked<'a> {
                 Kind::Election => metrics::Kind::Election,
                 _ => metrics::Kind::Lock,
             });
-            let warn = |key: &ForeignKey| {
-                report(pb::HoldStatus {
-                    warning: key.to_string(),
-                    ..self.in_state(State::Waiting)
-                });
-            };
+            let warn = |key: &ForeignKey| report(self.warned(key.to_string()));
             status = Box::pin(self.after_wait(waiter, OnForeignKey::WarnOrFail(&warn))).await?;
             match status.state() {
                 State::Lost => return Ok(status),
@@ -186,10 +263,10 @@ impl<'a> Tracked<'a> {
             }
             report(status.clone());
         }
-        let StoredHold { record, token, .. } = &self.stored;
-        let mut gone = pin!(self.coordinator.wait_queues.gone(&record.keys, *token));
+        let (held, token) = self.stored.held();
+        let mut gone = pin!(self.coordinator.wait_queues.gone(held, token));
         let keys = self.release_request_keys();
-        let mut requests = ReleaseRequests::new(self.coordinator.core(), keys, *token);
+        let mut requests = ReleaseRequests::new(self.coordinator.core(), keys, token);
         loop {
             tokio::select! {
                 biased;

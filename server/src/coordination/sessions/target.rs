@@ -56,9 +56,9 @@ options! {
         limit: u32,
         instance: Option<pb::Instance>,
         member: String,
+        priority: Option<u32>,
     }
     hold {
-        priority: Option<u32>,
         attempts: u32,
         time_limit_ms: u32,
     }
@@ -161,6 +161,12 @@ impl Target {
             Self::Lock(target) | Self::Election(target) => Some(target),
             Self::Job { .. } | Self::Presence(_) => None,
         }
+    }
+
+    /// Whether the target is a candidacy with a priority.
+    pub(super) fn has_priority(&self) -> bool {
+        self.queued()
+            .is_some_and(|it| matches!(it.mode, Mode::Candidate { .. }))
     }
 
     /// Returns the directory of the semaphore, if the target is permits.

@@ -172,7 +172,8 @@ impl<'a> Watch<'a> {
                 status
             }
         };
-        let lost = hold.follow(known, |status| self.report(status)).await?;
+        let report = |status| self.report(status);
+        let lost = hold.follow(&self.caller, known, report).await?;
         self.report(lost);
         Ok(())
     }

@@ -5,14 +5,15 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 
 use crate::base::feature_level::{
-    self, WITH_CALLS, WITH_GUARDS, WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSIONS,
+    self, WITH_CALLS, WITH_GUARDS, WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSION_PRIORITIES,
+    WITH_SESSIONS,
 };
 use crate::config::BATON_VERSION;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 
 /// Each feature, in alphabetical order, with the cluster feature level that it needs. 0 means that it depends only on this member.
-const FEATURES: [(&str, u32); 16] = [
+const FEATURES: [(&str, u32); 17] = [
     ("client-renewed-claims", WITH_QUEUE_STEPS),
     ("error-reasons", 0),
     ("field-validation", 0),
@@ -24,6 +25,7 @@ const FEATURES: [(&str, u32); 16] = [
     ("quotas", WITH_QUOTAS),
     ("request-ids", WITH_CALLS),
     ("schedules", WITH_QUEUE_STEPS),
+    ("session-priorities", WITH_SESSION_PRIORITIES),
     ("sessions", WITH_SESSIONS),
     ("shards", WITH_SESSIONS),
     ("strict-resumption", 0),

@@ -56,33 +56,10 @@ impl WaitQueues {
         let queue = queue_of(&leader);
         let handover = ChangeListener::of_keys(core, [leader.key.clone()]);
         loop {
-            let wake = {
-                let state = core.state().read();
-                // After a handover the candidate already has the leader's key.
-                if state.create_revision(&leader.key).is_some() {
-                    None
-                } else if !candidacy.exists(&state) {
-                    return Err(WaitError::Expired);
-                } else {
-                    let last = || state.predecessor(&queue, i64::MAX);
-                    let blocker =
-                        predecessor(&state, candidate, candidacy.create_revision).or_else(last);
-                    blocker.map(|key| {
-                        let key = Bytes::copy_from_slice(key);
-                        core.delete_notifier()
-                            .register([candidate.key.clone(), key])
-                    })
-                }
-            };
-            if let Some(wake) = wake {
-                candidacy.blocked.notify_one();
-                tokio::select! {
-                    _ = wake.woken() => {}
-                    () = handover.next() => {}
-                    error = self.until_collision(&queue, OnForeignKey::Fail) => return Err(error),
-                }
-                continue;
-            }
+            // After a handover the candidate already has the leader's key.
+            let is_handed = |state: &State| state.create_revision(&leader.key).is_some();
+            self.until_eligible(candidacy, &queue, is_handed, &handover, OnForeignKey::Fail)
+                .await?;
             // A handoff is never queued.
             let ticket = core.admit_write(caller, Priority::Release, 0).await?;
             let enqueue = Enqueue {
@@ -99,6 +76,42 @@ impl WaitQueues {
             match self.submit(enqueue).await {
                 Err(WaitError::NotFree) => {}
                 entered => return entered,
+            }
+        }
+    }
+
+    /// Waits until this member sees nothing ahead of a candidate, or until `is_handed`, whose changes `handover` announces.
+    pub(super) async fn until_eligible(
+        &self,
+        candidacy: &Waiter,
+        queue: &KeyRange,
+        is_handed: impl Fn(&State) -> bool,
+        handover: &ChangeListener,
+        reaction: OnForeignKey<'_>,
+    ) -> Result<(), WaitError> {
+        let candidate = &candidacy.positions[0];
+        loop {
+            let wake = {
+                let state = self.core.state().read();
+                if is_handed(&state) {
+                    return Ok(());
+                }
+                if !candidacy.exists(&state) {
+                    return Err(WaitError::Expired);
+                }
+                let last = || state.predecessor(queue, i64::MAX);
+                let blocker = predecessor(&state, candidate, candidacy.create_revision);
+                let Some(blocker) = blocker.or_else(last) else {
+                    return Ok(());
+                };
+                let keys = [candidate.key.clone(), Bytes::copy_from_slice(blocker)];
+                self.core.delete_notifier().register(keys)
+            };
+            candidacy.blocked.notify_one();
+            tokio::select! {
+                _ = wake.woken() => {}
+                () = handover.next() => {}
+                error = self.until_collision(queue, reaction) => return Err(error),
             }
         }
     }

@@ -66,7 +66,8 @@ impl WaitQueues {
             if position.request().is_some() {
                 continue;
             }
-            let first = self.first_if_foreign(&queue_of(position)).await;
+            let queue = queue_of(position.leader().as_ref().unwrap_or(position));
+            let first = self.first_if_foreign(&queue).await;
             if let Some(first) = first.filter(|first| first.is_overdue) {
                 return Err(WaitError::NameCollision(first.key.to_string().into()));
             }

@@ -28,6 +28,7 @@ mod key_refs;
 mod position;
 mod revision_age;
 mod semaphore;
+mod session_candidates;
 mod waiter;
 
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub use foreign_keys::OnForeignKey;
 pub use key_refs::{Claim, KeyRef};
 pub use position::{first_created, keys_under, resumed};
 pub use semaphore::limit_of;
+pub use session_candidates::with_stage;
 pub use waiter::{WaitError, Waiter};
 
 /// This member's handle to all wait queues. Cloning is cheap.

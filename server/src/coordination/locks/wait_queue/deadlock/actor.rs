@@ -4,13 +4,15 @@
 //! all threads of a process, so each of its holds is a node of its own, which waits only for its own keys and for its children.
 
 use baton_recipes_core::session_holds::{
-    StoredHold, ended_key, leading_id, links, links_from, record_key, records,
+    StoredHold, ended_key, leading_id, links, links_from, record_key, records, term_token, terms,
 };
+use baton_recipes_core::wait_queue::keys::prefix;
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
 use crate::base::core_thread;
 use crate::coordination::locks::wait_queue::position::{keys_of, keys_under};
+use crate::coordination::locks::wait_queue::session_candidates::with_stage;
 use crate::coordination::locks::wait_queue::waiter::WaitError;
 use crate::core::{Core, scan};
 
@@ -50,8 +52,8 @@ impl Actor {
     /// Returns the hold that encloses this one. A parent is always older than its child, so links cannot form a cycle.
     pub(super) fn parent(self, state: &State) -> Option<Self> {
         let parent = leading_id(self.key_in(state, links)?)?;
-        let token = state.create_revision(&record_key(self.session, parent));
-        (token? < self.token?).then_some(Self { token, ..self })
+        let recorded = state.create_revision(&record_key(self.session, parent))?;
+        (recorded < self.recorded_at(state)?).then(|| self.sibling(state, recorded))
     }
 
     /// Returns the holds that name this one as their parent.
@@ -59,14 +61,39 @@ impl Actor {
         let id = self.key_in(state, records).and_then(leading_id);
         let prefix = id.map(|id| links_from(self.session, id)).into_iter();
         let links = prefix.flat_map(move |prefix| keys_under(state, self.session, prefix));
-        let tokens = links.map(|link| state.create_revision(link));
-        let tokens = tokens.filter(move |token| *token > self.token);
-        tokens.map(move |token| Self { token, ..self })
+        let own = self.recorded_at(state);
+        let recorded = links.filter_map(|link| state.create_revision(link));
+        let recorded = recorded.filter(move |recorded| Some(*recorded) > own);
+        recorded.map(move |recorded| self.sibling(state, recorded))
+    }
+
+    /// Returns the create revision of the record and the fencing token of each of the session's elected candidates with a
+    /// priority. For any other hold, the two are equal.
+    fn elected(self, state: &State) -> impl Iterator<Item = (i64, i64)> {
+        let terms = keys_under(state, self.session, prefix(&terms(self.session)).into());
+        terms.filter_map(move |term| {
+            let recorded = state.create_revision(&record_key(self.session, leading_id(term)?))?;
+            Some((recorded, term_token(term, state.create_revision(term)?)?))
+        })
+    }
+
+    /// Returns the create revision of the hold's record.
+    fn recorded_at(self, state: &State) -> Option<i64> {
+        let token = self.token?;
+        let elected = self.elected(state).find(|(_, it)| *it == token);
+        Some(elected.map_or(token, |(recorded, _)| recorded))
+    }
+
+    /// Returns the session's hold whose record was created at `recorded`.
+    fn sibling(self, state: &State, recorded: i64) -> Self {
+        let elected = self.elected(state).find(|(it, _)| *it == recorded);
+        let token = Some(elected.map_or(recorded, |(_, token)| token));
+        Self { token, ..self }
     }
 
     /// Returns the key that was created together with the hold in one of its session's directories.
     fn key_in(self, state: &State, directory: fn(i64) -> String) -> Option<&[u8]> {
-        let token = self.token?;
+        let token = self.recorded_at(state)?;
         let directory = KeyRange::directory(directory(self.session).as_bytes());
         let key = state.successor(&directory, token - 1)?;
         (state.create_revision(key) == Some(token)).then_some(key)
@@ -82,7 +109,8 @@ impl Actor {
             .map(Bytes::copy_from_slice);
         let Some(key) = record else { return Ok(None) };
         let pair = Box::pin(scan::pair(core, &key)).await?;
-        Ok(pair.as_ref().and_then(StoredHold::parse))
+        let hold = pair.as_ref().and_then(StoredHold::parse);
+        Ok(hold.map(|hold| with_stage(core, hold)))
     }
 
     /// Returns up to `most` of the actor's existing keys.
@@ -99,8 +127,8 @@ impl Actor {
             |key: &&Bytes| self.token.is_none() || state.create_revision(key) == self.token;
         Ok(match hold {
             Some(hold) => hold
-                .record
-                .keys
+                .held()
+                .0
                 .iter()
                 .filter(is_own)
                 .take(most)
