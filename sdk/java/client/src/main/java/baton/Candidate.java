@@ -14,10 +14,14 @@ public final class Candidate implements AutoCloseable {
 
     Candidate(Acquirable candidacy, Acquirable.Action<Exception> lead) {
         task = new Task(candidacy.context, "candidate");
-        task.start(() -> campaign(candidacy, lead), new Shutdown.Loop(this::stop, 0));
+        task.start(() -> task.supervise(() -> campaign(candidacy, lead)), new Shutdown.Loop(this::stop, 0));
     }
 
-    private void campaign(Acquirable candidacy, Acquirable.Action<Exception> lead) throws Exception {
+    private void campaign(Acquirable candidacy, Acquirable.Action<Exception> lead) {
+        if (term != null) {
+            // The failure that caused this restart may have skipped the release.
+            term.release(Transport.SHORT);
+        }
         while (!task.isStopping()) {
             task.enter();
             try {
@@ -43,16 +47,23 @@ public final class Candidate implements AutoCloseable {
     }
 
     /** Runs one term, and returns whether it ended by a loss, by an outage or by {@link #close}. */
-    private boolean serve(Hold leadership, Acquirable.Action<Exception> lead) throws Exception {
+    private boolean serve(Hold leadership, Acquirable.Action<Exception> lead) {
         try {
             Acquirable.perform(leadership, Acquirable.withoutResult(lead));
             return leadership.knownLoss() != null;
+        } catch (Error e) {
+            if (e != leadership.failure) {
+                throw e;
+            }
+            task.fail(e);
+            return false;
         } catch (Exception e) {
             boolean outage = e instanceof UnavailableException || e instanceof OutcomeUnknownException;
             if (task.isLost() || task.isStopping()) {
                 return true;
             } else if (leadership.knownLoss() == null && !outage) {
-                throw e;
+                task.fail(e);
+                return false;
             }
             Threads.LOG.log(Level.WARNING, "campaigning again: " + e);
             if (outage) {

@@ -61,12 +61,37 @@ final class Task {
             try {
                 body.run();
             } catch (Exception | Error e) {
-                failure = e;
-                Threads.LOG.log(Level.ERROR, "the " + name + " has stopped", e);
+                fail(e);
             } finally {
                 atEnd.run();
             }
         });
+    }
+
+    /** Records why the task ends, for {@link #await}. */
+    void fail(Throwable cause) {
+        failure = cause;
+        Threads.LOG.log(Level.ERROR, "the " + name + " has stopped", cause);
+    }
+
+    /** Runs a loop, and restarts it after an unexpected failure. A BatonException or repeated failures end it. */
+    void supervise(Runnable loop) {
+        Throwable[] last = {null};
+        Runnable attempt = () -> {
+            try {
+                loop.run();
+                last[0] = null;
+            } catch (Throwable e) {
+                last[0] = e;
+                if (!(e instanceof BatonException)) {
+                    throw e;
+                }
+            }
+        };
+        context.threads.supervised(attempt).run();
+        if (last[0] != null) {
+            fail(last[0]);
+        }
     }
 
     /** Nests the calling thread's next term, job or shard in this task, and not in a hold that the last one left. */

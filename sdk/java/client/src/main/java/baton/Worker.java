@@ -119,23 +119,27 @@ public final class Worker implements AutoCloseable {
 
     private void work() {
         try {
-            for (int free = awaitFreeSlots(); !task.isStopping(); free = awaitFreeSlots()) {
-                try {
-                    poll(free);
-                } catch (BatonException e) {
-                    if (task.isStopping()) {
-                        return;
-                    }
-                    runner.report(e);
-                    if (e.isPermanent()) {
-                        throw e;
-                    }
-                    task.pause();
-                }
-            }
+            task.supervise(this::pollUntilStopped);
         } finally {
             stop();
             drain();
+        }
+    }
+
+    private void pollUntilStopped() {
+        for (int free = awaitFreeSlots(); !task.isStopping(); free = awaitFreeSlots()) {
+            try {
+                poll(free);
+            } catch (BatonException e) {
+                if (task.isStopping()) {
+                    return;
+                }
+                runner.report(e);
+                if (e.isPermanent()) {
+                    throw e;
+                }
+                task.pause();
+            }
         }
     }
 
@@ -215,21 +219,31 @@ public final class Worker implements AutoCloseable {
             runner.giveBack(job);
             return;
         }
-        int maxAttempts = attempts();
-        long limit = timeLimit != 0 ? timeLimit : Clock.millis(policy.number("time_limit_ms"));
-        job.attach();
-        pool.execute(() -> {
-            isHandlerThread.set(true);
-            try {
-                runner.run(job, maxAttempts, limit);
-            } finally {
-                job.detach();
-                synchronized (running) {
-                    running.remove(job);
-                    running.notifyAll();
+        try {
+            int maxAttempts = attempts();
+            long limit = timeLimit != 0 ? timeLimit : Clock.millis(policy.number("time_limit_ms"));
+            job.attach();
+            pool.execute(() -> {
+                try {
+                    isHandlerThread.set(true);
+                    runner.run(job, maxAttempts, limit);
+                } finally {
+                    vacate(job);
                 }
-            }
-        });
+            });
+        } catch (Throwable e) {
+            // The session returns a claim that no job accounts for.
+            vacate(job);
+            throw e;
+        }
+    }
+
+    private void vacate(Job job) {
+        job.detach();
+        synchronized (running) {
+            running.remove(job);
+            running.notifyAll();
+        }
     }
 
     private void drain() {
