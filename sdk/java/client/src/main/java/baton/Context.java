@@ -90,7 +90,8 @@ final class Context {
             case CONNECTED -> new Health(state, Clock.left(session.deadline()), Optional.empty());
             case AT_RISK -> new Health(state, Clock.left(session.deadline()), Optional.of(transport.unavailable("")));
             case CLOSED -> new Health(state, Duration.ZERO, Optional.of(new ClosedException("the client is closed")));
-            default -> new Health(state, Duration.ZERO, Optional.of(failure != null ? failure : transport.unavailable("")));
+            default ->
+                new Health(state, Duration.ZERO, Optional.of(failure != null ? failure : transport.unavailable("")));
         };
     }
 

@@ -84,7 +84,8 @@ public final class Hold extends Grant implements AutoCloseable {
 
     static Observation observe(Context context, Hook.Kind kind, Json request, long token) {
         List<Hook> hooks = context.settings.hooks;
-        if (hooks.isEmpty()) {
+        // A membership replaces and dismisses its holds routinely, which would look like losses.
+        if (hooks.isEmpty() || !(request.has("lock") || request.has("semaphore") || request.has("election"))) {
             return Observation.NONE;
         }
         String resource = kindOf(request);

@@ -33,7 +33,7 @@ public interface Hook {
      * An operation that is starting.
      *
      * @param kind kind of the operation
-     * @param resource "lock", "semaphore", "election", "queue", or for a membership "service", "group" or "shard_group"
+     * @param resource "lock", "semaphore", "election" or "queue"
      * @param name name of the resource, or the first name of a multi-lock
      * @param token fencing token, or 0 for an acquisition
      * @param jobId ID of the job, or ""

@@ -10,9 +10,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -39,6 +42,71 @@ class SessionTest {
         return server.requestsTo("/v1/session/" + rpc).stream()
                 .map(request -> request.body().number("id"))
                 .toList();
+    }
+
+    @Test
+    void listenersSeeEachStateAndAHealthCheckReplacesALostSession() throws Exception {
+        BlockingQueue<SessionState> states = new LinkedBlockingQueue<>();
+        try (MockServer server = server(1500, "renew", () -> "");
+                Client client = clientOf(server).build()) {
+            client.onState(state -> {
+                throw new IllegalStateException();
+            });
+            client.onState(states::add);
+            assertEquals(SessionState.IDLE, client.state());
+            client.health(Duration.ofMinutes(1));
+            assertEquals(SessionState.CONNECTED, states.take());
+            assertEquals(SessionState.AT_RISK, states.take());
+            assertEquals(SessionState.LOST, states.take());
+            assertTrue(client.health(Duration.ofMinutes(1)).healthy());
+            assertEquals(SessionState.CONNECTED, states.take());
+        }
+        assertTrue(states.contains(SessionState.CLOSED));
+    }
+
+    @Test
+    void aHealthCheckReturnsItsError() throws Exception {
+        try (MockServer server = server(60_000, "open", () -> error("PERMISSION_DENIED"));
+                Client client = clientOf(server).build()) {
+            assertTrue(client.health(Duration.ofMinutes(1)).error().orElseThrow() instanceof DeniedException);
+        }
+    }
+
+    @Test
+    void theStopMarginShortensTheSafeTime() throws Exception {
+        Duration half = Duration.ofSeconds(30);
+        try (MockServer server = server(60_000, "acquire", () -> HELD);
+                Client client =
+                        clientOf(server).ttl(half.plus(half)).stopMargin(half).build()) {
+            Duration left = client.lock("a").acquire().timeLeft();
+            assertTrue(!left.isZero() && left.compareTo(half) < 0);
+        }
+    }
+
+    @Test
+    void aCandidateSurvivesAnErrorOfItsLoopButNotOneOfItsCallback() throws Exception {
+        AtomicInteger terms = new AtomicInteger();
+        Error own = new AssertionError();
+        try (MockServer server = server(60_000, "acquire", () -> HELD);
+                Client client = clientOf(server).build()) {
+            Candidate candidate = client.election("a").run("", term -> {
+                if (terms.incrementAndGet() > 1) {
+                    throw own;
+                }
+                // The signal of the loss fails here, and once more when the candidate resigns.
+                AtomicInteger signals = new AtomicInteger();
+                Scope failing = new Scope(term.context, "", null, cause -> {
+                    if (signals.incrementAndGet() <= 2) {
+                        throw new InternalError();
+                    }
+                });
+                failing.attach();
+                assertThrows(InternalError.class, () -> term.lose(new LostException(LostException.Code.RELEASED, "")));
+            });
+            assertEquals(
+                    own,
+                    assertThrows(ExecutionException.class, candidate::await).getCause());
+        }
     }
 
     @Test

@@ -26,6 +26,12 @@ class SettingsTest {
     }
 
     @Test
+    void theStopMarginIsAtMostHalfOfTheTtl() {
+        assertEquals(Clock.millis(5000), from("BATON_STOP_MARGIN", "5s").stopMargin);
+        assertThrows(InvalidException.class, () -> from("BATON_STOP_MARGIN", "5001ms"));
+    }
+
+    @Test
     void argumentsPrecedeBatonThenBatonctlThenEtcdctlVariables() {
         Settings.Explicit given =
                 explicit("BATON_ENDPOINTS", "a:1", "BATONCTL_ENDPOINTS", "b:1", "ETCDCTL_ENDPOINTS", "c:1");
