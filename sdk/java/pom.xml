@@ -19,6 +19,7 @@
     <module>junit</module>
     <module>spring-integration</module>
     <module>shedlock</module>
+    <module>opentelemetry</module>
     <module>tests</module>
     <module>driver</module>
   </modules>
