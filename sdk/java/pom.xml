@@ -20,6 +20,7 @@
     <module>spring-integration</module>
     <module>shedlock</module>
     <module>opentelemetry</module>
+    <module>spring-boot-starter</module>
     <module>tests</module>
     <module>driver</module>
   </modules>

@@ -1,0 +1,55 @@
+package baton.boot;
+
+import baton.Client;
+import baton.Hook;
+import java.util.Map;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.boot.actuate.autoconfigure.health.ConditionalOnEnabledHealthIndicator;
+import org.springframework.boot.actuate.health.CompositeHealthContributor;
+import org.springframework.boot.actuate.health.HealthContributor;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.ssl.SslBundles;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.util.StringUtils;
+
+/** Provides a {@link Client} from the {@code baton.*} properties, and orders its shutdown. */
+@AutoConfiguration
+@EnableConfigurationProperties(BatonProperties.class)
+public class BatonAutoConfiguration {
+    BatonAutoConfiguration() {}
+
+    @Bean
+    @ConditionalOnMissingBean
+    Client batonClient(BatonProperties properties, ObjectProvider<SslBundles> bundles, ObjectProvider<Hook> hooks) {
+        Client.Builder builder = Client.builder().environment(properties.variables());
+        if (StringUtils.hasText(properties.sslBundle())) {
+            builder.sslContext(
+                    bundles.getObject().getBundle(properties.sslBundle()).createSslContext());
+        }
+        hooks.orderedStream().forEach(builder::hook);
+        return builder.build();
+    }
+
+    @Bean
+    ShutdownOrder batonShutdownOrder(ConfigurableApplicationContext context) {
+        return new ShutdownOrder(context);
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(ConditionalOnEnabledHealthIndicator.class)
+    static class Actuator {
+        @Bean
+        @ConditionalOnEnabledHealthIndicator("baton")
+        @ConditionalOnMissingBean(name = "batonHealthIndicator")
+        HealthContributor batonHealthIndicator(Map<String, Client> clients) {
+            return clients.size() == 1
+                    ? new BatonHealthIndicator(clients.values().iterator().next())
+                    : CompositeHealthContributor.fromMap(clients, BatonHealthIndicator::new);
+        }
+    }
+}
