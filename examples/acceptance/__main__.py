@@ -1,0 +1,86 @@
+"""Usage: python -m acceptance BATOND BUILDS LOGS. `examples/check` builds the services into BUILDS, and runs this."""
+
+import asyncio
+import contextlib
+import secrets
+import sys
+from collections.abc import Awaitable
+from pathlib import Path
+
+from runner.cluster import Binaries, Cluster, ClusterOptions
+from runner.system import execute
+from runner.tls import Certificates
+from runner.waiting import Failure, now
+
+from .service import Service
+
+#: Longer than the default TTL, so every session is lost.
+OUTAGE_SECONDS = 15
+
+
+def commands(builds: Path) -> dict[str, list[str | Path]]:
+    django = builds / "django"
+    return {
+        "spring-boot": ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-jar", builds / "spring-boot/target/example.jar"],
+        "django": ["env", "-C", django, django / ".venv/bin/gunicorn"],
+        "node": ["node", builds / "node/dist/server.js"],
+        "go": [builds / "go/example"],
+    }
+
+
+async def add_user(cluster: Cluster, name: str) -> dict[str, str]:
+    """Creates a user that may use only one service's lock and election, and returns the service's variables."""
+    root = cluster.api.credentials
+    assert root
+    settings = {"BATONCTL_USER": root["name"], "BATONCTL_PASSWORD": root["password"], "BATONCTL_COMMAND_TIMEOUT": "60s"}
+    settings = cluster.client_settings(cluster.ports, "BATONCTL") | settings
+    password = secrets.token_hex(8)
+    for arguments in (
+        f"role add {name}",
+        f"role grant-recipe {name} lock {name}.export",
+        f"role grant-recipe {name} election {name}.cleanup",
+        f"user add {name}:{password}",
+        f"user grant-role {name} {name}",
+    ):
+        await execute([cluster.binaries.batonctl, *arguments.split()], cluster.directory / "setup.log", settings)
+    return cluster.client_settings(cluster.ports, "BATON") | {"BATON_USER": name, "BATON_PASSWORD": password}
+
+
+async def outage(cluster: Cluster) -> None:
+    await cluster.control("kill", "all")
+    await asyncio.sleep(OUTAGE_SECONDS)
+    await cluster.control("heal", None)
+
+
+async def run(batond: Path, builds: Path, logs: Path) -> None:
+    began = now()
+    services: list[Service] = []
+
+    async def survive(event: str, *steps: Awaitable[None]) -> None:
+        print(f"{now() - began:3.0f} s: {event}", flush=True)
+        await asyncio.gather(*steps)
+        await asyncio.gather(*(service.works() for service in services))
+
+    certificates = Certificates(logs / "tls")
+    await certificates.create()
+    cluster = Cluster(logs / "cluster", Binaries(batond, batond.with_name("batonctl")), certificates, ClusterOptions())
+    async with contextlib.aclosing(cluster), contextlib.AsyncExitStack() as cleanup:
+        await cluster.start()
+        users = {name: await add_user(cluster, name) for name in commands(builds)}
+        for name, command in commands(builds).items():
+            services.append(cleanup.enter_context(contextlib.closing(Service(name, command, logs, users[name]))))
+        await survive("start")
+        await survive("restart of the Raft leader", cluster.control("restart", "leader"))
+        await survive("outage", outage(cluster))
+        await survive("rolling deployment", *(service.deploy() for service in services))
+        for service in services:
+            service.journal.running()
+    print(f"{now() - began:3.0f} s: work never overlapped, and always resumed")
+
+
+if __name__ == "__main__":
+    batond, builds, logs = map(Path, sys.argv[1:])
+    try:
+        asyncio.run(run(batond, builds, logs))
+    except Failure as failure:
+        sys.exit(f"FAILED: {failure}\nLogs: {logs}")

@@ -1,0 +1,7 @@
+module example
+
+go 1.24
+
+require baton.example/baton v0.1.1
+
+replace baton.example/baton => ../../sdk/go
