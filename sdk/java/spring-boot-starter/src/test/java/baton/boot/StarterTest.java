@@ -2,7 +2,6 @@ package baton.boot;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -121,21 +120,25 @@ class StarterTest {
     }
 
     @Test
-    void aCandidateBeanStopsBeforeTheSchedulerIsAwaited(BatonServer server) throws Exception {
-        context.registerBean("scheduler", ThreadPoolTaskScheduler.class);
-        context.registerBean(Candidate.class, () -> campaign(context.getBean(Client.class)));
+    void aCandidateBeanStopsBeforeTheSchedulerThatItUses(BatonServer server) throws Exception {
+        ThreadPoolTaskScheduler scheduler = new ThreadPoolTaskScheduler();
+        scheduler.setAcceptTasksAfterContextClose(true);
+        context.registerBean("scheduler", ThreadPoolTaskScheduler.class, () -> scheduler);
         Client client = start(server);
-        Candidate candidate = context.getBean(Candidate.class);
-        CountDownLatch running = new CountDownLatch(1);
-        Future<SessionState> task = context.getBean(ThreadPoolTaskScheduler.class)
-                .submit(() -> {
-                    running.countDown();
-                    candidate.await();
-                    return client.state();
-                });
-        running.await();
+        CountDownLatch leading = new CountDownLatch(1);
+        CompletableFuture<Boolean> running = new CompletableFuture<>();
+        Candidate candidate = client.election("leader").run("", term -> {
+            try {
+                leading.countDown();
+                Thread.sleep(Long.MAX_VALUE);
+            } finally {
+                running.complete(!scheduler.getScheduledExecutor().isShutdown());
+            }
+        });
+        context.getBeanFactory().registerSingleton("candidate", candidate);
+        leading.await();
         context.close();
-        assertNotEquals(SessionState.CLOSED, task.get());
+        assertTrue(running.get());
     }
 
     @Test
@@ -146,9 +149,5 @@ class StarterTest {
         context.getBean("database");
         context.close();
         assertEquals(SessionState.CLOSED, seen.getNow(null));
-    }
-
-    private static Candidate campaign(Client client) {
-        return client.election("leader").run("", term -> Thread.sleep(Long.MAX_VALUE));
     }
 }
