@@ -27,8 +27,9 @@ func sleep(ctx context.Context, d time.Duration) bool {
 func sleepUntil(ctx context.Context, t instant) bool {
 	// Go's timers stop while the machine is suspended, so a single long sleep could end late.
 	const step = 250 * time.Millisecond
-	for t.remaining() > 0 {
-		if !sleep(ctx, min(t.remaining(), step)) {
+	for current := now(); current < t; current = now() {
+		// Aligned steps let all goroutines share one wakeup.
+		if !sleep(ctx, min(time.Duration(t-current), step-time.Duration(current)%step)) {
 			return false
 		}
 	}

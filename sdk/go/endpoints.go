@@ -27,6 +27,10 @@ const (
 	shortCallsMax = 8
 	// defaultPort applies with any scheme, as in batonctl.
 	defaultPort = "2379"
+	// A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait
+	// this many times as long.
+	congestionFactor   = 20
+	congestionDelayMax = 5 * time.Second
 )
 
 var errFailedOver = errors.New("the client has failed over to another endpoint")
@@ -53,6 +57,9 @@ type route struct {
 	// unproven ends once the endpoint has served a call in this period, or with the period.
 	unproven context.Context
 	prove    context.CancelFunc
+	// settled is when deferred streams may open. It is set before unproven ends.
+	settled         instant
+	followsFailover bool
 }
 
 // endpoints stays on one endpoint until it fails, and then moves to the next.
@@ -135,7 +142,7 @@ func parseEndpoint(text string, secure bool) (string, error) {
 
 func (e *endpoints) moveTo(index int) {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	e.route = &route{endpoint: e.all[index], index: index, ctx: ctx, cancel: cancel}
+	e.route = &route{endpoint: e.all[index], index: index, ctx: ctx, cancel: cancel, followsFailover: e.route != nil}
 	e.route.unproven, e.route.prove = context.WithCancel(ctx)
 }
 
@@ -150,19 +157,21 @@ func (e *endpoints) canFailOver() bool {
 	return len(e.all) > 1 || e.all[0].dialer.hasSeveralAddresses()
 }
 
-// awaitServing waits until the current endpoint has served a call, the timeout passes, or ctx ends.
-func (e *endpoints) awaitServing(ctx context.Context, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+// awaitServing waits until the current endpoint has served a call and has settled. It reports false if ctx ends, or if the
+// timeout passes before such a call.
+func (e *endpoints) awaitServing(ctx context.Context, timeout time.Duration) bool {
+	limit := time.After(timeout)
 	for {
 		r := e.current()
 		select {
 		case <-ctx.Done():
-			return
+			return false
+		case <-limit:
+			return false
 		case <-r.unproven.Done():
 		}
-		if r.ctx.Err() == nil {
-			return
+		if r.ctx.Err() == nil && sleep(ctx, r.settled.remaining()) && r.ctx.Err() == nil {
+			return true
 		}
 	}
 }
@@ -190,9 +199,17 @@ func (e *endpoints) record(r *route, failure error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r.failure = failure
-	if failure == nil {
-		r.prove()
+}
+
+// succeed records a served call, which waited for its connection for the given time.
+func (e *endpoints) succeed(r *route, connecting time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	r.failure = nil
+	if r.followsFailover && r.unproven.Err() == nil {
+		r.settled = now().add(min(congestionFactor*connecting, congestionDelayMax))
 	}
+	r.prove()
 }
 
 // describe names each endpoint with its last failure.

@@ -55,8 +55,11 @@ type exchange struct {
 	sends atomic.Int32
 	// address is that of the connection, or "" while there is none.
 	address string
+	// connecting is how long the exchange waited for its connection.
+	connecting time.Duration
 
 	ctx     context.Context
+	timeout time.Duration
 	timer   *time.Timer // aborts the exchange
 	cleanup func()
 	body    io.ReadCloser
@@ -70,7 +73,7 @@ func newExchange(ctx context.Context, r *route, lane lane, timeout time.Duration
 		ctx, unlink = alsoUntil(ctx, r.ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	x := &exchange{route: r, started: now(), ctx: ctx}
+	x := &exchange{route: r, started: now(), ctx: ctx, timeout: timeout}
 	x.timer = time.AfterFunc(timeout, func() { cancel(errNoResponse) })
 	x.cleanup = func() {
 		cancel(nil)
@@ -87,7 +90,11 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 	}
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 		x.sends.Add(1)
-		x.address = got.Conn.RemoteAddr().String()
+		x.address, x.connecting = got.Conn.RemoteAddr().String(), -x.started.remaining()
+		if !got.Reused {
+			// A member that has just completed a handshake is not hung, and abandoning it would cost another handshake.
+			x.timer.Reset(x.timeout)
+		}
 	}}
 	out, err := http.NewRequestWithContext(httptrace.WithClientTrace(x.ctx, trace), http.MethodPost, url, bytes.NewReader(payload))
 	if err != nil {

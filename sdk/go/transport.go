@@ -26,7 +26,8 @@ type transport struct {
 	timeout    time.Duration
 	log        *slog.Logger
 	shortCalls semaphore
-	served     atomic.Bool // see request.served
+	served     atomic.Bool  // see request.served
+	renewals   atomic.Int32 // calls in progress in laneRenewal
 
 	ctx    context.Context // ends when the transport is closed
 	cancel context.CancelCauseFunc
@@ -105,6 +106,10 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 		return nil, err
 	}
 	r := retrier{transport: t, req: req, payload: payload, receive: receive}
+	if req.lane == laneRenewal {
+		t.renewals.Add(1)
+		defer t.renewals.Add(-1)
+	}
 	// limit ends the retries. It is separate from ctx, because an open stream outlives it.
 	limit := ctx
 	if !req.persistent {
@@ -118,8 +123,8 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 		base = min(base, max(time.Until(deadline)/2, attemptTimeoutMin))
 	}
 	for limit.Err() == nil {
-		if req.deferral > 0 {
-			t.endpoints.awaitServing(limit, req.deferral)
+		if req.deferral > 0 && !t.endpoints.awaitServing(limit, req.deferral) && t.renewals.Load() > 0 {
+			continue
 		}
 		if req.lane == laneShort && t.shortCalls.acquire(limit) != nil {
 			break
@@ -130,7 +135,7 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 			t.shortCalls.release()
 		}
 		if err == nil {
-			t.endpoints.record(route, nil)
+			t.endpoints.succeed(route, x.connecting)
 			if req.isNative() {
 				t.served.Store(true)
 			}

@@ -158,6 +158,8 @@ function loadContext(tls: TlsSettings): SecureContext {
 export class Exchange {
   /** The address that the connection tried first, and the one that it reached. */
   readonly addresses = new Set<string>();
+  /** How long the exchange waited for its connection. */
+  connecting = 0;
   readonly #outgoing: http.ClientRequest;
   readonly #path: string;
   readonly #wasServed: boolean;
@@ -181,8 +183,10 @@ export class Exchange {
     const upload = (): void => {
       if (!outgoing.writableEnded && !this.#incoming) outgoing.end(request.body);
     };
+    const began = now();
     const onConnected = (): void => {
       this.#isConnected = true;
+      this.connecting = now() - began;
       if (!outgoing.writableEnded) this.#cancelUpload = after(CONTINUE_TIMEOUT, upload);
       this.#expect("response", limit(request.responseTimeout));
     };

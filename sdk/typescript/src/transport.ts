@@ -17,6 +17,9 @@ export const ATTEMPT_TIMEOUT = 1500;
 const ATTEMPT_GROWTH_MAX = 8;
 const BACKOFF_MIN = 25;
 const BACKOFF_MAX = 500;
+/** A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait this many times as long. */
+const CONGESTION_FACTOR = 20;
+const CONGESTION_DELAY_MAX = 5000;
 /** Interval between the keepalives of a stream, except for a session with a short TTL. */
 export const KEEPALIVE_INTERVAL = 10_000;
 
@@ -97,6 +100,11 @@ export class Transport {
   #route: Route;
   /** Aborts once the current endpoint has served a call since the last failover. */
   #proven = new AbortController();
+  #hasFailedOver = false;
+  /** When deferred streams may open on the current endpoint. */
+  #settled = -Infinity;
+  /** Number of renewals in progress. */
+  #renewals = 0;
   /** Undefined until the next login. Empty if none is needed. */
   #token: string | undefined;
   /** The most recent token, until the server rejects it for a renewal. */
@@ -120,7 +128,11 @@ export class Transport {
 
   /** Makes a unary call that is safe to repeat, or a write if `requestId` is set. */
   call<T extends object>(path: string, body: object, options: CallOptions = {}): Promise<T> {
-    const response = this.#unary(this.#start(path, body, options)) as Promise<T>;
+    let response = this.#unary(this.#start(path, body, options)) as Promise<T>;
+    if (options.renewalTimeout !== undefined) {
+      this.#renewals++;
+      response = response.finally(() => this.#renewals--);
+    }
     return options.isBackground ? response : foreground(response);
   }
 
@@ -213,7 +225,7 @@ export class Transport {
     const silenceTimeout = 2 * (options.keepaliveInterval ?? KEEPALIVE_INTERVAL) + ATTEMPT_TIMEOUT;
     let call = this.#start(path, body, options);
     for (;;) {
-      if (options.deferral) await sleep(Math.min(options.deferral, call.remaining()), [...call.signals, this.#proven.signal]);
+      if (options.deferral) await this.#defer(call, options.deferral);
       await this.#prepare(call);
       const attempt = this.#send(call, true, { "Grpc-Metadata-Hasleader": "true" });
       let isOpen = false;
@@ -234,6 +246,19 @@ export class Transport {
       } finally {
         attempt.exchange.close();
       }
+    }
+  }
+
+  /** Lets renewals reconnect before a stream does. */
+  async #defer(call: Call, deferral: number): Promise<void> {
+    while (call.remaining() > 0) {
+      await sleep(Math.min(deferral, call.remaining()), [...call.signals, this.#proven.signal]);
+      throwIfAborted(call.signals);
+      if (this.#proven.signal.aborted) {
+        const left = this.#route.left.signal;
+        if (this.#settled > now()) await sleep(this.#settled - now(), [...call.signals, left]);
+        if (!left.aborted) return;
+      } else if (this.#renewals === 0) return;
     }
   }
 
@@ -289,14 +314,16 @@ export class Transport {
     return { route, token, exchange, began: now() };
   }
 
-  #onSuccess(call: Call, { route }: Attempt): void {
-    this.#onServed(route);
+  #onSuccess(call: Call, attempt: Attempt): void {
+    this.#onServed(attempt);
     this.#wasServed ||= call.path.startsWith("/v1/");
   }
 
-  #onServed(route: Route): void {
+  #onServed({ route, exchange }: Attempt): void {
     route.endpoint.lastFailure = undefined;
-    if (route === this.#route && !this.#proven.signal.aborted) this.#proven.abort();
+    if (route !== this.#route || this.#proven.signal.aborted) return;
+    if (this.#hasFailedOver) this.#settled = now() + Math.min(CONGESTION_FACTOR * exchange.connecting, CONGESTION_DELAY_MAX);
+    this.#proven.abort();
   }
 
   /** Handles a failed attempt: throws if the error is final, and otherwise fails over and backs off as needed. */
@@ -355,7 +382,7 @@ export class Transport {
       case "OVERLOADED":
         break;
       default:
-        this.#onServed(route);
+        this.#onServed(attempt);
         throw final();
     }
     call.lastReason = reason;
@@ -366,6 +393,7 @@ export class Transport {
   #leave({ route, exchange }: Attempt): void {
     if (route !== this.#route) return;
     this.#route = this.#routeTo(this.#endpoints.indexOf(route.endpoint) + 1);
+    this.#hasFailedOver = true;
     if (this.#proven.signal.aborted) this.#proven = new AbortController();
     route.endpoint.avoid(exchange);
     route.endpoint.reset();

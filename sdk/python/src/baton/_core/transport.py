@@ -22,6 +22,10 @@ from .wire import Json
 ATTEMPT_TIMEOUT = 1.5
 KEEPALIVE = 10.0
 _POOL_SIZE = 8
+# A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait this many times
+# as long.
+_CONGESTION_FACTOR = 20
+_CONGESTION_DELAY_MAX = 5.0
 _LOGIN = "/v3/auth/authenticate"
 # The server accepts the expired token of a live session on these paths, so they do not wait for a login.
 _RENEWALS = ("/v1/session/renew", "/v1/shards/sync")
@@ -55,6 +59,8 @@ class Pool:
         self.slots = Slots(size)
         # When a member last responded to one of the pool's requests.
         self.responded = -math.inf
+        # Calls in progress, including those between attempts.
+        self.calls = 0
         self._idle: list[tuple[Endpoint, Connection]] = []
 
     async def reserve(self, deadline: float, timeout: float, latest: float) -> float | None:
@@ -126,6 +132,8 @@ class Request:
     timeouts: int = 0
     # The address that the latest attempt used or was connecting to.
     address: Address | None = None
+    # How long the latest new connection took to open.
+    connecting: float = 0
 
 
 class _Refused(Exception):
@@ -152,6 +160,9 @@ class Transport:
         self._left = Signal()
         # Set while the current endpoint has served a call since the last failover.
         self._proven = Signal()
+        # When deferred streams may open on the current endpoint.
+        self._settled = -math.inf
+        self._has_failed_over = False
         self._failures: dict[Endpoint, str] = {}
         # Whether any endpoint has served a call under /v1/. After that, a bare 404 comes from a proxy.
         self._served = False
@@ -185,26 +196,29 @@ class Transport:
             body = json.dumps(request.body, allow_nan=False).encode() + request.trailer
         except (TypeError, ValueError) as error:
             raise Invalid(f"invalid argument for {request.path}: {error}") from None
+        pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
+        pool.calls += 1
         try:
-            return await race(self._retry(request, body), math.inf, self._closed, *request.until)
+            return await race(self._retry(request, body, pool), math.inf, self._closed, *request.until)
         except Interrupted:
             if not self._closed.is_set():
                 raise
             if request.write and request.in_doubt:
                 raise OutcomeUnknown(f"the client was closed during {request.path}") from None
             raise Closed("the client is closed") from None
+        finally:
+            pool.calls -= 1
 
-    async def _retry(self, request: Request, body: bytes) -> Json:
+    async def _retry(self, request: Request, body: bytes, pool: Pool) -> Json:
         timeout = self._config.command_timeout
         deadline = now() + timeout if request.deadline is None else request.deadline
         endpoints = self._config.endpoints
-        pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
         tried: set[Endpoint] = set()
         hopeless: set[Endpoint] = set()
         rounds, reason = 0, ""
         while now() < deadline:
-            if request.deferral:
-                await wait_any(min(deadline, now() + request.deferral), self._proven)
+            if request.deferral and not await self._defer(min(deadline, now() + request.deferral)):
+                continue
             token = await self._authorize(request, deadline)
             if token is None or (postponed := await pool.reserve(deadline, timeout, request.latest)) is None:
                 break
@@ -239,7 +253,7 @@ class Transport:
                     hopeless.add(endpoint)
                     self._leave(endpoint, request.address, left, message)
                 elif verdict:
-                    self._note_response(pool, left)
+                    self._note_response(request, pool, left)
                     raise verdict from None
                 elif reason in ("OVERLOADED", "SUPERSEDED"):
                     self._failures[endpoint] = message
@@ -250,7 +264,7 @@ class Transport:
                         raise (OutcomeUnknown if request.write else BatonError)(message, reason) from None
             else:
                 self._failures.pop(endpoint, None)
-                self._note_response(pool, left)
+                self._note_response(request, pool, left)
                 return response
             finally:
                 pool.slots.release()
@@ -268,6 +282,12 @@ class Transport:
             raise OutcomeUnknown(f"{request.path} may have taken effect: {self.describe_failures()}", reason)
         kind = Unsupported if reason == "UNSUPPORTED" and len(hopeless) == len(endpoints) else Unavailable
         raise kind(f"no endpoint served {request.path}: {self.describe_failures()}", reason)
+
+    async def _defer(self, limit: float) -> bool:
+        """Lets renewals reconnect first. Returns whether a deferred stream may open now."""
+        if not await wait_any(limit, self._proven):
+            return not self._urgent.calls
+        return not await wait_any(self._settled, self._left)
 
     async def _attempt(
         self, request: Request, body: bytes, token: str, pool: Pool, endpoint: Endpoint, deadline: float, left: Signal
@@ -309,6 +329,7 @@ class Transport:
         self, request: Request, endpoint: Endpoint, deadline: float, breakers: Sequence[Signal]
     ) -> Connection:
         opened: list[Connection] = []
+        began = now()
 
         async def dial() -> None:
             streams = await self._dialer.connect(endpoint, lambda address: setattr(request, "address", address))
@@ -320,11 +341,14 @@ class Transport:
             for connection in opened:
                 connection.close()
             raise
+        request.connecting = now() - began
         return opened[0]
 
-    def _note_response(self, pool: Pool, left: Signal) -> None:
+    def _note_response(self, request: Request, pool: Pool, left: Signal) -> None:
         pool.responded = now()
-        if left is self._left:
+        if left is self._left and not self._proven.is_set():
+            if self._has_failed_over:
+                self._settled = now() + min(_CONGESTION_FACTOR * request.connecting, _CONGESTION_DELAY_MAX)
             self._proven._set()
 
     def _leave(self, endpoint: Endpoint, address: Address | None, left: Signal, failure: str) -> None:
@@ -336,6 +360,7 @@ class Transport:
             log.info("endpoint %s failed: %s", endpoint, failure)
             self._index = (self._index + 1) % len(self._config.endpoints)
             self._left = Signal()
+            self._has_failed_over = True
             self._proven._clear()
             self._drop_idle()
             left._set()

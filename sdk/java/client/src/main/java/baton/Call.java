@@ -49,6 +49,8 @@ final class Call {
     long sentAt;
     /** The address that the last attempt, or its login, used or was connecting to. Null if there was none. */
     InetAddress address;
+    /** How long the last new connection took to open. */
+    long connecting;
     /** Whether an attempt may have taken effect although it did not succeed. */
     boolean uncertain;
     /** Number of messages that a stream has delivered. */

@@ -114,7 +114,9 @@ final class Http {
         SSLContext tls = connection.endpoint.tls() ? settings.tls.context() : null;
         Future<?> watchdog = watch(call, connection, timeout);
         try {
+            long began = Clock.now();
             connection.connect(addresses.choose(connection.endpoint), tls);
+            call.connecting = Clock.now() - began;
         } finally {
             watchdog.cancel(false);
         }

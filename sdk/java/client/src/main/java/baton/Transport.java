@@ -26,6 +26,10 @@ final class Transport {
      * their streams at once, the TLS handshakes would make their renewals time out.
      */
     private static final long WATCH_DEFERRAL = Clock.millis(3000);
+    /** A slow handshake means that many clients are reconnecting. The stream then waits this many times as long. */
+    private static final int CONGESTION_FACTOR = 20;
+
+    private static final long CONGESTION_DELAY_MAX = Clock.millis(5000);
 
     private final Settings settings;
     private final Http http;
@@ -35,6 +39,8 @@ final class Transport {
     private final AtomicLong failovers = new AtomicLong();
     /** The highest value of {@link #failovers} at which an endpoint has served a call. */
     private final AtomicLong lastServed = new AtomicLong(-1);
+    /** When the session's stream may open on the current endpoint. */
+    private volatile long settled = Clock.now();
 
     private final Map<Endpoint, String> lastFailures = new ConcurrentHashMap<>();
     private final Set<Call> running = ConcurrentHashMap.newKeySet();
@@ -70,7 +76,7 @@ final class Transport {
             while (true) {
                 checkOpen();
                 if (call.path.equals("/v1/session/watch")) {
-                    call.pause(WATCH_DEFERRAL, () -> lastServed.get() == failovers.get());
+                    defer(call);
                 }
                 if (Thread.interrupted()) {
                     throw new InterruptedException();
@@ -84,6 +90,22 @@ final class Transport {
             }
         } finally {
             running.remove(call);
+        }
+    }
+
+    /** Lets renewals reconnect before the session's stream does. */
+    private void defer(Call call) throws InterruptedException {
+        while (!call.isCancelled() && Clock.until(call.deadline) > 0) {
+            call.pause(WATCH_DEFERRAL, () -> lastServed.get() == failovers.get());
+            long position = failovers.get();
+            if (lastServed.get() == position) {
+                call.pause(Math.max(0, Clock.until(settled)));
+                if (position == failovers.get()) {
+                    return;
+                }
+            } else if (running.stream().noneMatch(other -> other.lane == Call.Lane.URGENT)) {
+                return;
+            }
         }
     }
 
@@ -121,8 +143,11 @@ final class Transport {
                 .collect(Collectors.joining("; "));
     }
 
-    private void noteServed(Endpoint endpoint, long position) {
+    private void noteServed(Call call, Endpoint endpoint, long position) {
         lastFailures.remove(endpoint);
+        if (position > Math.max(0, lastServed.get())) {
+            settled = Clock.after(Math.min(CONGESTION_FACTOR * call.connecting, CONGESTION_DELAY_MAX));
+        }
         if (lastServed.getAndAccumulate(position, Math::max) < position) {
             running.forEach(Call::wake);
         }
@@ -170,7 +195,7 @@ final class Transport {
             try {
                 token = login.token(call.path, call.deadline, request -> attemptLogin(request, endpoint, patience));
                 Json response = http.attempt(call, endpoint, token, patience);
-                noteServed(endpoint, position);
+                noteServed(call, endpoint, position);
                 return response;
             } catch (IOException e) {
                 if (call.wasAborted()) {
