@@ -68,6 +68,7 @@ pub(crate) struct Row<T> {
     pub priority: fn(&T) -> Option<Priority>,
     pub is_served_by_learner: fn(&T) -> bool,
     pub check_limits: fn(&T) -> Checked,
+    pub session: Option<fn(&T) -> i64>,
     is_exempt: fn(&T) -> bool,
 }
 
@@ -90,6 +91,7 @@ impl<T> Row<T> {
             priority: |_| None,
             is_served_by_learner: |_| false,
             check_limits: |_| Ok(()),
+            session: None,
             is_exempt: |_| false,
         }
     }
@@ -216,6 +218,12 @@ impl<T> Row<T> {
     /// Checks the [field limits](super::field_limits) on admission. Only for `baton.v1`.
     pub(super) const fn limits(mut self, check: fn(&T) -> Checked) -> Self {
         self.check_limits = check;
+        self
+    }
+
+    /// Acts in the session that the request names, so another user's session is refused. Only for `baton.v1`.
+    pub(super) const fn in_session(mut self, of: fn(&T) -> i64) -> Self {
+        self.session = Some(of);
         self
     }
 

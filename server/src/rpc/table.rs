@@ -171,10 +171,11 @@ table! {
         PushJob(pb::PushJobRequest): KeyPermissions, deduplicated, limits(field_limits::push_job);
         PushJobs(pb::PushJobsRequest): KeyPermissions, deduplicated, limits(field_limits::push_jobs);
         NextJobs(pb::NextJobsRequest): KeyPermissions, priority(classify::next_jobs), long_poll, deduplicated,
-            fingerprint(classify::next_jobs_fingerprint), limits(field_limits::next_jobs);
-        TakeJobs(pb::TakeJobsRequest): KeyPermissions, long_poll, deduplicated, limits(field_limits::take_jobs);
+            fingerprint(classify::next_jobs_fingerprint), limits(field_limits::next_jobs), in_session(|it| it.session);
+        TakeJobs(pb::TakeJobsRequest): KeyPermissions, long_poll, deduplicated, limits(field_limits::take_jobs),
+            in_session(|it| it.session);
         ExtendJob(pb::ExtendJobRequest): KeyPermissions, renewal, accepts_expired_token;
-        ExtendJobs(pb::ExtendJobsRequest): KeyPermissions, renewal, urgent, accepts_expired_token;
+        ExtendJobs(pb::ExtendJobsRequest): KeyPermissions, renewal, urgent, accepts_expired_token, in_session(|it| it.session);
         AcknowledgeJob(pb::AcknowledgeJobRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
         AcknowledgeJobs(pb::AcknowledgeJobsRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
         FailJob(pb::FailJobRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
@@ -231,13 +232,15 @@ table! {
 
         // Sessions and holds
         OpenSession(pb::OpenSessionRequest): KeyPermissions;
-        RenewSession(pb::RenewSessionRequest): KeyPermissions, renewal, urgent, accepts_expired_token, renews_out_of_service;
-        CloseSession(pb::CloseSessionRequest): KeyPermissions, release, accepts_expired_token;
+        RenewSession(pb::RenewSessionRequest): KeyPermissions, renewal, urgent, accepts_expired_token, renews_out_of_service,
+            in_session(|it| it.session);
+        CloseSession(pb::CloseSessionRequest): KeyPermissions, release, accepts_expired_token, in_session(|it| it.session);
         // A member that is cut off would never report a grant.
-        WatchSession(pb::WatchSessionRequest): KeyPermissions, renewal, accepts_expired_token, requires_leader;
-        Acquire(pb::AcquireRequest): KeyPermissions;
-        ReleaseHold(pb::ReleaseHoldRequest): KeyPermissions, release, accepts_expired_token;
-        Hold(pb::HoldRequest): KeyPermissions, priority(classify::hold), urgent;
+        WatchSession(pb::WatchSessionRequest): KeyPermissions, renewal, accepts_expired_token, requires_leader,
+            in_session(|it| it.session);
+        Acquire(pb::AcquireRequest): KeyPermissions, in_session(|it| it.session);
+        ReleaseHold(pb::ReleaseHoldRequest): KeyPermissions, release, accepts_expired_token, in_session(|it| it.session);
+        Hold(pb::HoldRequest): KeyPermissions, priority(classify::hold), urgent, in_session(|it| it.session);
 
         // Shard groups
         SetShardGroup(pb::SetShardGroupRequest): KeyPermissions, replayed;
@@ -245,8 +248,8 @@ table! {
         ListShardGroups(pb::ListShardGroupsRequest): Authenticated;
         DeleteShardGroup(pb::DeleteShardGroupRequest): KeyPermissions, replayed;
         DrainShardWorker(pb::DrainShardWorkerRequest): KeyPermissions, replayed;
-        SyncShards(pb::SyncShardsRequest): KeyPermissions, renewal, long_poll, accepts_expired_token;
-        ReleaseShards(pb::ReleaseShardsRequest): KeyPermissions, release, accepts_expired_token;
+        SyncShards(pb::SyncShardsRequest): KeyPermissions, renewal, long_poll, accepts_expired_token, in_session(|it| it.session);
+        ReleaseShards(pb::ReleaseShardsRequest): KeyPermissions, release, accepts_expired_token, in_session(|it| it.session);
         FindShardOwner(pb::FindShardOwnerRequest): KeyPermissions;
         WatchShardOwners(pb::WatchShardOwnersRequest): KeyPermissions;
     }

@@ -172,6 +172,19 @@ async fn another_user_cannot_acquire_in_a_session() {
 }
 
 #[tokio::test]
+async fn another_user_cannot_wait_for_a_lock_with_a_sessions_lease() {
+    let (server, session) = start(&[]).await;
+    let other = authenticate(&server.client.channel(), "writer").await;
+    let request = pb::HoldRequest {
+        session,
+        what: Some(pb::hold_request::What::Lock("k/b".to_owned())),
+        ..pb::HoldRequest::default()
+    };
+    let held = server.call::<_, ()>(&other, "/baton.v1.Baton/Hold", request);
+    assert_eq!(reason(held.await), Reason::PermissionDenied);
+}
+
+#[tokio::test]
 async fn only_its_owner_and_root_can_renew_or_close_a_session() {
     let (server, session) = start(&[]).await;
     let other = authenticate(&server.client.channel(), "writer").await;

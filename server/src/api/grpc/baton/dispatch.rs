@@ -12,6 +12,7 @@ macro_rules! service {
     ($($kind:ident $method:ident($rpc:ident) -> $response:ty $(as $stream:ident)? = $handler:path;)*) => {
         use tonic::{Request, Response, Status};
 
+        use crate::coordination::sessions::binding;
         use crate::rpc::row::{Deduplication, Rpc};
         use crate::rpc::table::baton as rpcs;
 
@@ -26,6 +27,9 @@ macro_rules! service {
                 const IS_REPLAYED: bool = matches!(rpcs::$rpc::ROW.deduplication, Deduplication::Replay);
                 let coordinator = &self.coordinator;
                 let caller = coordinator.admit::<rpcs::$rpc>(&mut request)?;
+                if let Some(session) = rpcs::$rpc::ROW.session {
+                    binding::authorize(coordinator, &request, session(request.get_ref()))?;
+                }
                 Ok(dispatch::$kind!($handler, coordinator, caller, request, IS_REPLAYED))
             }
         )*}

@@ -25,7 +25,7 @@ use crate::coordination::inspect::{self, directories};
 use crate::coordination::job_queue::{manage, visibility};
 use crate::coordination::locks::history;
 use crate::coordination::shards::{manage as shard_groups, owners, worker};
-use crate::coordination::{Coordinator, counter, rate_limiter, run_once, schedule};
+use crate::coordination::{self, Coordinator, counter, rate_limiter, run_once, schedule};
 use stream::Stream;
 
 /// Implementation of the `baton.v1.Baton` service.
@@ -150,10 +150,10 @@ dispatch::service! {
     // Sessions and holds
     raw open_session(OpenSession) -> pb::OpenSessionResponse = sessions::open;
     raw renew_session(RenewSession) -> pb::RenewSessionResponse = sessions::renew;
-    raw close_session(CloseSession) -> pb::CloseSessionResponse = sessions::close;
-    raw watch_session(WatchSession) -> Stream<pb::WatchSessionResponse> as WatchSessionStream = sessions::watch;
-    raw acquire(Acquire) -> pb::HoldStatus = sessions::acquire;
-    raw release_hold(ReleaseHold) -> pb::ReleaseHoldResponse = sessions::release;
+    unary close_session(CloseSession) -> pb::CloseSessionResponse = coordination::sessions::close;
+    stream watch_session(WatchSession) -> Stream<pb::WatchSessionResponse> as WatchSessionStream = sessions::watch;
+    unary acquire(Acquire) -> pb::HoldStatus = coordination::sessions::acquire;
+    unary release_hold(ReleaseHold) -> pb::ReleaseHoldResponse = coordination::sessions::release;
     raw hold(Hold) -> Stream<pb::HoldResponse> as HoldStream = sessions::hold;
 
     // Shard groups

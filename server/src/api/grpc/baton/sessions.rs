@@ -29,53 +29,18 @@ pub(super) async fn renew(
     caller: Caller,
     request: Request<pb::RenewSessionRequest>,
 ) -> Result<Response<pb::RenewSessionResponse>, RpcError> {
-    binding::authorize(coordinator, &request, request.get_ref().session)?;
     let token = binding::renewal_token_hash(&request);
     let response = sessions::renew(coordinator, &caller, token, request.into_inner()).await?;
     Ok(Response::new(response))
 }
 
-pub(super) async fn close(
-    coordinator: &Coordinator,
-    caller: Caller,
-    request: Request<pb::CloseSessionRequest>,
-) -> Result<Response<pb::CloseSessionResponse>, RpcError> {
-    binding::authorize(coordinator, &request, request.get_ref().session)?;
-    let response = sessions::close(coordinator, &caller, request.into_inner()).await?;
-    Ok(Response::new(response))
-}
-
-pub(super) async fn watch(
-    coordinator: &Coordinator,
-    caller: Caller,
-    request: Request<pb::WatchSessionRequest>,
+pub(super) fn watch(
+    call: Call,
+    request: pb::WatchSessionRequest,
 ) -> Streamed<pb::WatchSessionResponse> {
-    binding::authorize(coordinator, &request, request.get_ref().session)?;
-    let call = Call::new(coordinator, caller, request.metadata());
-    let request = request.into_inner();
     serve!(call, |coordinator, caller, responses| {
         sessions::watch(coordinator, caller, request, responses)
     })
-}
-
-pub(super) async fn acquire(
-    coordinator: &Coordinator,
-    caller: Caller,
-    request: Request<pb::AcquireRequest>,
-) -> Result<Response<pb::HoldStatus>, RpcError> {
-    binding::authorize(coordinator, &request, request.get_ref().session)?;
-    let response = sessions::acquire(coordinator, &caller, request.into_inner()).await?;
-    Ok(Response::new(response))
-}
-
-pub(super) async fn release(
-    coordinator: &Coordinator,
-    caller: Caller,
-    request: Request<pb::ReleaseHoldRequest>,
-) -> Result<Response<pb::ReleaseHoldResponse>, RpcError> {
-    binding::authorize(coordinator, &request, request.get_ref().session)?;
-    let response = sessions::release(coordinator, &caller, request.into_inner()).await?;
-    Ok(Response::new(response))
 }
 
 pub(super) async fn hold(
