@@ -82,9 +82,7 @@ async fn read_queue(core: &Core, directory: &str) -> Result<Vec<KeyValue>, RpcEr
 /// Returns an entry's key and its description, without its value, its age or the details of its session.
 pub(super) fn keyed_place(entry: StatusEntry<'_>) -> (Bytes, pb::Place) {
     let (key, mut place) = (entry.pair.key.clone(), status::place(entry));
-    if entry.is_foreign() {
-        (place.holds, place.foreign_key) = (false, key.clone());
-    }
+    place.holds &= place.foreign_key.is_empty();
     (key, place)
 }
 

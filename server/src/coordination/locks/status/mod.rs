@@ -73,6 +73,10 @@ pub(in crate::coordination) fn place(entry: StatusEntry<'_>) -> pb::Place {
     pb::Place {
         read: entry.is_reader(),
         permits: entry.permits(),
+        foreign_key: match entry.is_foreign() {
+            true => entry.pair.key.clone(),
+            false => Bytes::new(),
+        },
         priority: entry.priority.map(u32::from),
         ..place_of(entry.pair, entry.position() == 0)
     }
@@ -205,6 +209,10 @@ impl Coordinator {
             candidates: status.candidates().map(place).collect(),
             limit: status.limit().unwrap_or_default(),
         };
+        if is_election && let Some(first) = response.places.first_mut() {
+            // A foreign key blocks an election without leading it.
+            first.holds &= first.foreign_key.is_empty();
+        }
         self.label(caller, &mut response.places).await?;
         self.label(caller, &mut response.candidates).await?;
         Ok(response)
