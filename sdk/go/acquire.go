@@ -61,6 +61,7 @@ type acquisition struct {
 	kind, name string
 	fields     object
 	timeout    *time.Duration
+	maxHold    time.Duration
 	invalid    error
 	enclosing  enclosure
 	// queued is set once the server has put the request into the wait queue.
@@ -97,8 +98,19 @@ func (a *acquisition) run(ctx context.Context, work func(context.Context, *Hold)
 	return h.run(work)
 }
 
-// begin acquires a hold for the application, which Close then waits for.
+// begin acquires a hold for the application, and reports both to the hooks.
 func (a *acquisition) begin(ctx, scope context.Context, bare bool) (*Hold, error) {
+	observed := a.c.observe(ctx, Operation{Kind: OperationAcquire, Resource: a.kind, Name: a.name})
+	h, err := a.admit(ctx, scope, bare)
+	observed.end(outcomeOf(err), err)
+	if err == nil {
+		h.observe(ctx, a.c)
+	}
+	return h, err
+}
+
+// admit acquires a hold that Close then waits for.
+func (a *acquisition) admit(ctx, scope context.Context, bare bool) (*Hold, error) {
 	c, goroutine := a.c, goroutineID()
 	a.enclosing = enclosureOf(ctx)
 	waiting, unbind := a.enclosing.bound(ctx)
@@ -127,6 +139,9 @@ func (a *acquisition) begin(ctx, scope context.Context, bare bool) (*Hold, error
 		return nil, err
 	}
 	h.endActivity = func() { c.activities.end(work) }
+	if a.maxHold > 0 {
+		h.limitTo(a.maxHold)
+	}
 	return h, nil
 }
 
@@ -198,7 +213,7 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	case e.Reason == reasonBusy, e.Reason == reasonStaleHoldID, !alive:
 		h.forget()
 	case e.Kind == ErrUnavailable:
-		s.releaseLater(h.id)
+		s.releaseLater(h)
 		h.forget()
 	default:
 		_ = h.release(withdrawTimeout)

@@ -25,17 +25,18 @@ type claim struct {
 	id claimID
 	// timeLimit is 0 if there is none. The session's mutex guards results.
 	timeLimit time.Duration
-	expiry    instant
 	results   map[string][]byte
 }
 
 // newClaim registers a claimed job. The caller must call forget.
 func (s *session) newClaim(ctx context.Context, id claimID, timeLimit time.Duration) *claim {
-	c, enclosing := &claim{id: id, timeLimit: timeLimit, expiry: now().add(timeLimit)}, enclosureOf(ctx)
-	c.expireLocked = c.enforceTimeLimitLocked
+	c, enclosing := &claim{id: id, timeLimit: timeLimit}, enclosureOf(ctx)
 	s.lock()
 	defer s.unlock()
 	c.initLocked(ctx, s, enclosing)
+	if timeLimit > 0 {
+		c.limitLocked(timeLimit, c.timeLimitLoss())
+	}
 	s.claims[id] = c
 	s.users++
 	if loss, ended := context.Cause(s.ctx).(*Error); ended {
@@ -49,12 +50,6 @@ func (c *claim) forget() {
 	defer c.s.unlock()
 	delete(c.s.claims, c.id)
 	c.s.leaveLocked()
-}
-
-func (c *claim) enforceTimeLimitLocked() {
-	if c.timeLimit > 0 && c.expiry.remaining() <= 0 {
-		c.loseLocked(c.timeLimitLoss())
-	}
 }
 
 func (c *claim) timeLimitLoss() *Error {

@@ -10,9 +10,11 @@ import (
 
 // Client is a connection to a Baton cluster. A process needs only one.
 type Client struct {
-	t                 *transport
-	ttl, closeTimeout time.Duration
-	label             string
+	t                             *transport
+	ttl, stopMargin, closeTimeout time.Duration
+	label                         string
+	hooks                         []Hook
+	states                        stateTracker
 
 	// stopping ends when Close begins.
 	stopping   context.Context
@@ -45,7 +47,14 @@ func New(options Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{t: t, ttl: options.TTL, closeTimeout: options.CloseTimeout, label: options.Label}
+	c := &Client{t: t, ttl: options.TTL, stopMargin: options.StopMargin, closeTimeout: options.CloseTimeout, label: options.Label}
+	c.hooks = slices.Clone(options.Hooks)
+	c.states = stateTracker{log: t.log, state: StateIdle, listeners: map[*listener[State]]bool{}}
+	for _, hook := range c.hooks {
+		if hook.OnState != nil {
+			c.OnState(hook.OnState)
+		}
+	}
 	c.activities.byGoroutine = map[string]map[*activity]bool{}
 	c.stopping, c.stop = context.WithCancelCause(context.Background())
 	return c, nil
@@ -88,6 +97,7 @@ func (c *Client) shutDown() error {
 	defer c.t.close()
 	c.mu.Lock()
 	c.closed = true
+	c.states.moveTo(StateClosed)
 	s := c.current
 	c.mu.Unlock()
 	switch {
@@ -174,7 +184,7 @@ func (c *Client) sessionOrOpening() (*session, *opening) {
 
 func (c *Client) open(pending *opening) {
 	defer close(pending.done)
-	s, err := openSession(c.t, &c.background, c.ttl, c.label)
+	s, err := openSession(c.t, &c.background, c.ttl, c.stopMargin, c.label)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.opening, pending.err = nil, err
@@ -182,7 +192,7 @@ func (c *Client) open(pending *opening) {
 	case err != nil:
 	case c.closed:
 		s.end(closedLoss())
-	case !s.alive():
+	case !s.adopt(&c.states):
 		pending.err = newError(ErrUnavailable, "opening a session took longer than its TTL of %v; raise the TTL", s.ttl)
 	default:
 		c.current = s

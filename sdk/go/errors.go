@@ -46,7 +46,7 @@ const (
 	LossRenewalFailed    LossCode = "RENEWAL_FAILED"    // The session was not renewed before its deadline.
 	LossReleased         LossCode = "RELEASED"          // The hold was released, by its holder or by another client.
 	LossReplaced         LossCode = "REPLACED"          // Another client has replaced or removed the registration.
-	LossTimeLimit        LossCode = "TIME_LIMIT"        // The job has reached its time limit.
+	LossTimeLimit        LossCode = "TIME_LIMIT"        // The job has reached its time limit, or the hold its [MaxHold].
 	LossPermissionDenied LossCode = "PERMISSION_DENIED" // The user was deleted or has lost a permission.
 	LossJobRemoved       LossCode = "JOB_REMOVED"       // The job was acknowledged, cancelled or purged.
 	LossClaimEnded       LossCode = "CLAIM_ENDED"       // The job is no longer claimed with this fencing token.

@@ -3,6 +3,7 @@ package baton
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"time"
@@ -23,6 +24,9 @@ type Hold struct {
 	releaseErr       error
 	// endActivity lets Close proceed without the hold. It is nil for the SDK's own holds.
 	endActivity func()
+	// stopLimit is nil without a maximum hold time.
+	stopLimit   func()
+	observation *observation
 
 	// The session's mutex guards these fields. The token and the key do not change after the grant.
 	held, exceedsLimit, draining bool
@@ -118,6 +122,10 @@ func (h *Hold) Context() context.Context { return h.ctx }
 // right after a pause of the process, before the context has been cancelled. It does no IO.
 func (h *Hold) Check() error { return h.check() }
 
+// TimeLeft returns the time until the loss signal unless a renewal succeeds, or 0 once the hold is lost or released. [MaxHold]
+// caps it, as do the deadlines of enclosing holds, jobs and shards.
+func (h *Hold) TimeLeft() time.Duration { return h.timeLeft() }
+
 // ReleaseRequested returns a channel that is closed when another client asks for the release. The request is advisory.
 func (h *Hold) ReleaseRequested() <-chan struct{} { return h.releaseRequested }
 
@@ -136,13 +144,19 @@ func (h *Hold) ReleaseReason() string {
 //
 // Release also works with a context that has ended, so it is safe to defer. It waits for the cluster until a future
 // deadline of ctx or [Options.Timeout], and then leaves the release to a background retry.
-func (h *Hold) Release(ctx context.Context) error {
+func (h *Hold) Release(ctx context.Context) error { return h.releaseAs(ctx, OutcomeOK, nil) }
+
+// releaseAs releases the hold, and gives the hooks the outcome of its work unless it was lost.
+func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) error {
 	h.releaseOnce.Do(func() {
 		timeout := h.s.t.timeout
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
 			timeout = time.Until(deadline)
 		}
-		h.releaseErr = h.release(timeout)
+		if h.releaseErr = h.release(timeout); h.releaseErr != nil {
+			outcome, result = outcomeOf(h.releaseErr), h.releaseErr
+		}
+		h.observation.end(outcome, result)
 	})
 	return h.releaseErr
 }
@@ -156,7 +170,7 @@ func (h *Hold) release(timeout time.Duration) error {
 	_, err := h.s.call(ctx, h.s.releaseRequest(h.id), &response)
 	if err != nil && h.s.alive() {
 		h.s.t.log.Debug("baton: retrying a release in the background", h.kind, h.name, "error", err)
-		h.s.releaseLater(h.id)
+		h.s.releaseLater(h)
 	}
 	switch {
 	case loss != nil:
@@ -178,6 +192,9 @@ func (h *Hold) release(timeout time.Duration) error {
 func (h *Hold) forget() {
 	h.cancel(nil)
 	h.unwatch()
+	if h.stopLimit != nil {
+		h.stopLimit()
+	}
 	if h.endActivity != nil {
 		defer h.endActivity()
 	}
@@ -187,9 +204,21 @@ func (h *Hold) forget() {
 	h.s.leaveLocked()
 }
 
+var errNoReturn = errors.New("the callback panicked or exited its goroutine")
+
 // run calls work and then releases the hold, also after a panic.
 func (h *Hold) run(work func(context.Context, *Hold) error) (err error) {
-	defer func() { err = withLoss(err, h.Release(h.ctx)) }()
+	// This result remains after a panic or runtime.Goexit.
+	err = errNoReturn
+	defer func() {
+		outcome := OutcomeOK
+		if h.ctx.Err() == context.Canceled && (err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed)) {
+			outcome = OutcomeCancelled
+		} else if err != nil {
+			outcome = OutcomeError
+		}
+		err = withLoss(err, h.releaseAs(h.ctx, outcome, err))
+	}()
 	return work(h.ctx, h)
 }
 

@@ -90,6 +90,7 @@ func TestInvalidOptionsNameTheProblem(t *testing.T) {
 		"BATON_ENDPOINTS=unix://h:1":        "the scheme must be http or https",
 		"BATON_ENDPOINTS=http://h:1/v1":     "a path or query is not allowed",
 		"BATON_ENDPOINTS=,":                 "at least one host:port",
+		"BATON_STOP_MARGIN=6s":              "raise the TTL",
 		"BATON_TTL=10":                      `BATON_TTL="10" must be a duration`,
 		"ETCDCTL_DIAL_TIMEOUT=-1s":          "ETCDCTL_DIAL_TIMEOUT is -1s",
 		"BATON_INSECURE_SKIP_TLS_VERIFY=ok": "must be true or false",

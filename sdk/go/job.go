@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"math"
 	"time"
 )
 
@@ -33,6 +34,15 @@ func (j *Job[T]) Check() error {
 		return nil
 	}
 	return j.claim.check()
+}
+
+// TimeLeft returns the time until the claim is lost, like [Hold.TimeLeft]. The job's time limit caps it. It is the maximum
+// duration for a Job that a test has constructed.
+func (j *Job[T]) TimeLeft() time.Duration {
+	if j.claim == nil {
+		return math.MaxInt64
+	}
+	return j.claim.timeLeft()
 }
 
 // SetResult adds a key to write atomically with the acknowledgement. Nothing is written if the attempt fails or the claim

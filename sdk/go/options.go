@@ -22,6 +22,10 @@ type Options struct {
 	Endpoints []string
 	// TTL is how long the holds outlive a process that has crashed (only BATON_TTL). Default: 10 s.
 	TTL time.Duration
+	// StopMargin is the minimum time between the loss signal and the moment when the server can expire the session (only
+	// BATON_STOP_MARGIN). It must be at most half of the TTL. The default, and the least that takes effect, is the
+	// server's margin: a tenth of the TTL.
+	StopMargin time.Duration
 	// Label describes the process to operators (only BATON_LABEL). Default: "user@host pid 4711: program".
 	Label string
 	// Timeout limits a call and its retries, but not the wait for a resource (COMMAND_TIMEOUT). Default: 10 s.
@@ -54,6 +58,8 @@ type Options struct {
 	IgnoreEnvironment bool
 	// Logger receives the failures of background work. Default: [slog.Default].
 	Logger *slog.Logger
+	// Hooks observe the session, acquisitions, holds and jobs.
+	Hooks []Hook
 }
 
 // String describes the options without credentials.
@@ -93,6 +99,9 @@ func (o Options) resolve() (Options, error) {
 	if o.DialTimeout, err = o.resolveDuration("DialTimeout", o.DialTimeout, o.sharedName("DIAL_TIMEOUT"), o.Timeout); err != nil {
 		return o, err
 	}
+	if err := o.resolveStopMargin(); err != nil {
+		return o, err
+	}
 	if err := o.resolveCloseTimeout(); err != nil {
 		return o, err
 	}
@@ -103,9 +112,25 @@ func (o Options) resolve() (Options, error) {
 	return o, err
 }
 
+func (o *Options) resolveStopMargin() (err error) {
+	const variable = "BATON_STOP_MARGIN"
+	if o.StopMargin == 0 && o.isZero(variable) {
+		return nil
+	}
+	if o.StopMargin, err = o.resolveDuration("StopMargin", o.StopMargin, variable, 0); err == nil && o.StopMargin > o.TTL/2 {
+		return newError(ErrInvalid, "StopMargin (%s) is %v, but must be at most half of the TTL of %v; raise the TTL", variable, o.StopMargin, o.TTL)
+	}
+	return err
+}
+
+func (o *Options) isZero(variable string) bool {
+	d, err := time.ParseDuration(o.getenv(variable))
+	return err == nil && d == 0
+}
+
 func (o *Options) resolveCloseTimeout() (err error) {
 	const variable = "BATON_CLOSE_TIMEOUT"
-	if d, err := time.ParseDuration(o.getenv(variable)); o.CloseTimeout < 0 || o.CloseTimeout == 0 && err == nil && d == 0 {
+	if o.CloseTimeout < 0 || o.CloseTimeout == 0 && o.isZero(variable) {
 		o.CloseTimeout = 0
 		return nil
 	}

@@ -1,6 +1,10 @@
 package baton
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"time"
+)
 
 // ownership is the loss signal of a hold, a job's claim or a shard. The session's mutex guards its state.
 type ownership struct {
@@ -16,7 +20,8 @@ type ownership struct {
 	unwatch   func()
 	// hold is nil for a claim.
 	hold *Hold
-	// expireLocked, if set, loses the ownership once a deadline of its own has passed.
+	// expiry is a deadline of the ownership's own, or 0. expireLocked, if set, loses the ownership once it has passed.
+	expiry       instant
 	expireLocked func()
 
 	// ended is the loss, the dismissal or the release, whichever came first.
@@ -31,6 +36,35 @@ func (o *ownership) initLocked(ctx context.Context, s *session, enclosing enclos
 	o.ctx, o.cancel = context.WithCancelCause(enclosing.with(ctx, o))
 	o.forfeited, o.forfeit = context.WithCancelCause(context.Background())
 	o.unwatch = enclosing.watch(o.lose)
+}
+
+// limitLocked makes the ownership expire with loss. The caller must signal the loss on time.
+func (o *ownership) limitLocked(limit time.Duration, loss *Error) {
+	// The min guards against an overflow.
+	o.expiry = now().add(min(limit, 1<<62))
+	o.expireLocked = func() {
+		if o.expiry.remaining() <= 0 {
+			o.loseLocked(loss)
+		}
+	}
+}
+
+// timeLeft returns the time until the earliest deadline of the ownership and its enclosure.
+func (o *ownership) timeLeft() time.Duration {
+	if o.check() != nil {
+		return 0
+	}
+	deadline := o.deadline()
+	for _, outer := range o.enclosing.withoutReleased() {
+		deadline = min(deadline, outer.deadline())
+	}
+	return max(deadline.remaining(), 0)
+}
+
+func (o *ownership) deadline() instant {
+	o.s.lock()
+	defer o.s.unlock()
+	return min(o.s.deadline, cmp.Or(o.expiry, o.s.deadline))
 }
 
 func (o *ownership) lose(loss *Error) {

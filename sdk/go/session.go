@@ -23,6 +23,8 @@ type session struct {
 	background *taskGroup
 	id         string
 	ttl        time.Duration
+	// stopMargin is the time between the deadline and the earliest expiry on the server.
+	stopMargin, renewalInterval time.Duration
 
 	ctx    context.Context // ends with the session; the cause is the loss
 	cancel context.CancelCauseFunc
@@ -31,11 +33,13 @@ type session struct {
 	closeOnce               sync.Once
 	closeErr                error
 
-	mu       sync.Mutex
-	deadline instant
-	lastID   uint64
-	holds    map[uint64]*Hold
-	claims   map[claimID]*claim
+	mu               sync.Mutex
+	deadline, atRisk instant
+	// states is set while this is the client's live session.
+	states *stateTracker
+	lastID uint64
+	holds  map[uint64]*Hold
+	claims map[claimID]*claim
 	// polls has a channel for each poll that is in flight, which is closed once the poll's claims are registered.
 	polls map[chan struct{}]bool
 	// strays lists the claims that the server has reported and no worker has registered yet.
@@ -43,13 +47,13 @@ type session struct {
 	// users counts the holds and claims that the application has not finished with.
 	users int
 	// unreleased lists the holds whose release has yet to be delivered.
-	unreleased []uint64
+	unreleased []*Hold
 }
 
 // renewalTimeout is short enough for several attempts before the deadline.
 func renewalTimeout(ttl time.Duration) time.Duration { return min(ttl/5, firstAttemptTimeout) }
 
-func openSession(t *transport, background *taskGroup, ttl time.Duration, label string) (*session, error) {
+func openSession(t *transport, background *taskGroup, ttl, stopMargin time.Duration, label string) (*session, error) {
 	var response struct {
 		Session int64 `json:",string"`
 		TTL     int64 `json:"ttl_ms"`
@@ -71,10 +75,13 @@ func openSession(t *transport, background *taskGroup, ttl time.Duration, label s
 		releaseDue:  make(chan struct{}, 1),
 		straysFound: make(chan struct{}, 1),
 		polls:       map[chan struct{}]bool{},
-		deadline:    sent.add(fromMillis(response.Safe)),
 		holds:       map[uint64]*Hold{},
 		claims:      map[claimID]*claim{},
 	}
+	safe := fromMillis(response.Safe)
+	s.stopMargin = max(stopMargin, s.ttl-safe)
+	s.renewalInterval = time.Duration(float64(s.ttl/3) * (float64(s.ttl-s.stopMargin) / float64(safe)))
+	s.extendLocked(sent, safe)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.supervise("renewal", func() { s.renew(sent) }, 0)
 	s.supervise("deadline", s.enforceDeadline, 0)
@@ -82,6 +89,13 @@ func openSession(t *transport, background *taskGroup, ttl time.Duration, label s
 	s.supervise("release", s.retryReleases, 0)
 	s.supervise("stray job", s.returnStrays, 0)
 	return s, nil
+}
+
+// extendLocked applies the response to a successful attempt to open or renew.
+func (s *session) extendLocked(sent instant, safe time.Duration) {
+	safe = min(safe, s.ttl-s.stopMargin)
+	s.deadline, s.atRisk = max(s.deadline, sent.add(safe)), sent.add(safe/2)
+	s.reportLocked()
 }
 
 // lock locks the session and ends it if its deadline has passed. All state is therefore as current as the clock.
@@ -112,6 +126,7 @@ func (s *session) endLocked(loss *Error) {
 		return
 	}
 	s.cancel(loss)
+	s.reportLocked()
 	for _, h := range s.holds {
 		h.loseLocked(loss)
 	}
@@ -147,10 +162,10 @@ func (s *session) close() error {
 // abandon ends the session without closing it, and releases the holds that are not running.
 func (s *session) abandon(running map[*ownership]*activity) error {
 	s.lock()
-	ids := slices.Clone(s.unreleased)
-	for id, h := range s.holds {
+	holds := slices.Clone(s.unreleased)
+	for _, h := range s.holds {
 		if running[&h.ownership] == nil {
-			ids = append(ids, id)
+			holds = append(holds, h)
 		}
 	}
 	s.endLocked(closedLoss())
@@ -162,14 +177,14 @@ func (s *session) abandon(running map[*ownership]*activity) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 	results := make(chan error)
-	for _, id := range ids {
+	for _, h := range holds {
 		go func() {
-			_, err := s.t.call(ctx, s.releaseRequest(id), nil)
+			_, err := s.t.call(ctx, s.releaseRequest(h.id), nil)
 			results <- err
 		}()
 	}
 	var failure error
-	for range ids {
+	for range holds {
 		if err := <-results; reasonOf(err) != reasonSessionExpired {
 			failure = cmp.Or(failure, err)
 		}
@@ -235,7 +250,7 @@ func (s *session) renew(sent instant) {
 	}
 	s.keepTrying("baton: cannot renew the session", func() error {
 		// After a pause beyond the deadline, a renewal would only delay the successors.
-		if !sleepUntil(s.ctx, sent.add(s.ttl/3)) || !s.alive() {
+		if !sleepUntil(s.ctx, sent.add(s.renewalInterval)) || !s.alive() {
 			return nil
 		}
 		var response struct {
@@ -248,18 +263,23 @@ func (s *session) renew(sent instant) {
 		sent = renewed
 		s.lock()
 		defer s.unlock()
-		s.deadline = max(s.deadline, sent.add(fromMillis(response.Safe)))
+		s.extendLocked(sent, fromMillis(response.Safe))
 		return nil
 	})
 }
 
-// enforceDeadline signals the loss on time, even while a renewal is blocked.
+// enforceDeadline signals the risk and the loss on time, even while a renewal is blocked.
 func (s *session) enforceDeadline() {
 	for s.ctx.Err() == nil {
 		s.lock()
-		deadline := s.deadline
+		wake := s.atRisk
+		if wake.remaining() <= 0 {
+			// After a late renewal, the next risk can begin before this deadline.
+			wake = min(s.deadline, now().add(s.ttl/50))
+		}
+		s.reportLocked()
 		s.unlock()
-		sleepUntil(s.ctx, deadline)
+		sleepUntil(s.ctx, wake)
 	}
 	if loss := context.Cause(s.ctx); !errors.Is(loss, ErrClosed) {
 		s.t.log.Warn("baton: the session has ended, and its holds are lost", "session", s.id, "error", loss)
@@ -314,33 +334,33 @@ func (s *session) releaseRequest(id uint64) request {
 }
 
 // releaseLater hands a release to the background. Without it, the hold would last as long as the session is renewed.
-func (s *session) releaseLater(id uint64) {
+func (s *session) releaseLater(h *Hold) {
 	s.lock()
 	defer s.unlock()
-	s.unreleased = append(s.unreleased, id)
+	s.unreleased = append(s.unreleased, h)
 	notify(s.releaseDue)
 }
 
-// retryReleases keeps each ID listed until its release is delivered, so that a restart of the task loses none.
+// retryReleases keeps each hold listed until its release is delivered, so that a restart of the task loses none.
 func (s *session) retryReleases() {
 	s.keepTrying("baton: cannot release a hold", func() error {
 		s.lock()
-		ids := slices.Clone(s.unreleased)
+		holds := slices.Clone(s.unreleased)
 		s.unlock()
-		if len(ids) == 0 {
+		if len(holds) == 0 {
 			select {
 			case <-s.ctx.Done():
 			case <-s.releaseDue:
 			}
 		}
 		var failure error
-		for _, id := range ids {
-			if err := s.deliver(s.releaseRequest(id), nil); err != nil {
+		for _, h := range holds {
+			if err := s.deliver(s.releaseRequest(h.id), nil); err != nil {
 				failure = err
 				continue
 			}
 			s.lock()
-			s.unreleased = slices.DeleteFunc(s.unreleased, func(each uint64) bool { return each == id })
+			s.unreleased = slices.DeleteFunc(s.unreleased, func(each *Hold) bool { return each == h })
 			s.unlock()
 		}
 		return failure

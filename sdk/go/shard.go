@@ -3,6 +3,7 @@ package baton
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // ErrHandoff means that a shard must move. The worker still owns it, so fenced writes work until the handler returns.
@@ -18,8 +19,6 @@ type Shard struct {
 	// ctx ends with a handoff or a loss.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// deadline is guarded by the session's mutex.
-	deadline instant
 	// done is closed once the handler has returned and the ownership is released.
 	done chan struct{}
 }
@@ -34,8 +33,8 @@ type listedShard struct {
 
 func newShardLocked(ctx context.Context, s *session, enclosing enclosure, listed listedShard, deadline instant) *Shard {
 	hold := &Hold{name: listed.Shard, token: listed.Token, key: listed.Key}
-	shard := &Shard{hold: hold, deadline: deadline, done: make(chan struct{})}
-	hold.hold, hold.expireLocked = hold, shard.expireLocked
+	shard := &Shard{hold: hold, done: make(chan struct{})}
+	hold.hold, hold.expiry, hold.expireLocked = hold, deadline, shard.expireLocked
 	hold.initLocked(ctx, s, enclosing)
 	shard.ctx, shard.cancel = context.WithCancelCause(hold.ctx)
 	return shard
@@ -60,6 +59,9 @@ func (s *Shard) Check() error {
 	return context.Cause(s.ctx)
 }
 
+// TimeLeft returns the time until the ownership is lost unless it is extended, like [Hold.TimeLeft].
+func (s *Shard) TimeLeft() time.Duration { return s.hold.timeLeft() }
+
 // Put is [Shard.Write] with one [PutOp].
 func (s *Shard) Put(ctx context.Context, key string, value []byte) error {
 	return s.Write(ctx, PutOp(key, value))
@@ -75,7 +77,7 @@ func (s *Shard) Write(ctx context.Context, ops ...Op) error { return s.hold.Writ
 func (s *Shard) expireLocked() {
 	if loss, ended := context.Cause(s.hold.s.ctx).(*Error); ended {
 		s.hold.loseLocked(loss)
-	} else if s.deadline.remaining() <= 0 {
+	} else if s.hold.expiry.remaining() <= 0 {
 		s.hold.loseLocked(lostError(LossRenewalFailed, "the ownership was not extended before its deadline"))
 	}
 }

@@ -181,7 +181,7 @@ func (t *shardTerm) apply(response shardSyncResponse, deadline instant) {
 	for _, shard := range t.listed {
 		// An ownership whose deadline has passed is never revived.
 		shard.expireLocked()
-		shard.deadline = max(shard.deadline, deadline)
+		shard.hold.expiry = max(shard.hold.expiry, deadline)
 	}
 	t.deadline = max(t.deadline, deadline)
 	notify(t.extended)

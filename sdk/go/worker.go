@@ -232,13 +232,14 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 	begun := w.c.activities.begin(work)
 	defer w.c.activities.end(work)
 
+	observed := w.c.observe(c.ctx, Operation{OperationJob, "queue", w.name, job.Token, job.ID})
 	// This result remains if the handler calls runtime.Goexit.
 	result := errors.New("the handler exited its goroutine")
 	defer func() {
 		if value := recover(); value != nil {
 			result = crashError(value)
 		}
-		w.conclude(c, result, c.finish(lostError(LossClaimEnded, "the handler has returned")))
+		observed.end(w.conclude(c, result, c.finish(lostError(LossClaimEnded, "the handler has returned"))))
 	}()
 	if !begun || stopping.Err() != nil {
 		c.dismiss(dismissal())
@@ -255,7 +256,7 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 }
 
 // conclude acknowledges, fails or returns a job, given the handler's result and the signal that the handler got.
-func (w *worker) conclude(c *claim, result, signal error) {
+func (w *worker) conclude(c *claim, result, signal error) (Outcome, error) {
 	switch code := detailsOf(signal).Code; {
 	case signal != nil && c.enclosing.loss() != nil && c.s.alive():
 		// The server still counts the job as claimed.
@@ -265,15 +266,19 @@ func (w *worker) conclude(c *claim, result, signal error) {
 	case signal != nil && code != LossClaimEnded:
 		w.reportJob(c, signal)
 	case result == nil:
-		w.acknowledge(c)
+		err := w.acknowledge(c)
+		return outcomeOf(err), err
 	case signal != nil:
 		w.reportJob(c, c.s.settle(c.id, "return", object{}))
+		return OutcomeCancelled, signal
 	default:
 		w.fail(c, result)
+		return OutcomeError, result
 	}
+	return outcomeOf(signal), signal
 }
 
-func (w *worker) acknowledge(c *claim) {
+func (w *worker) acknowledge(c *claim) error {
 	results := c.encodeResults()
 	err := c.s.settle(c.id, "acknowledge", object{"results": results})
 	w.reportJob(c, err)
@@ -283,6 +288,7 @@ func (w *worker) acknowledge(c *claim) {
 			w.reportJob(c, err)
 		}
 	}
+	return err
 }
 
 func (w *worker) fail(c *claim, cause error) {
