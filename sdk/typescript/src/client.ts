@@ -2,13 +2,30 @@ import { Config } from "./config.js";
 import { Core } from "./core.js";
 import { Group, Service } from "./discovery.js";
 import { Election } from "./election.js";
+import { BatonError, messageOf } from "./errors.js";
+import type { SessionState } from "./hooks.js";
 import { KeyValueStore } from "./kv.js";
 import { LockManager } from "./locks.js";
 import { Barrier, Counter, Latch, RateLimiter, type LatchOptions, type RateLimiterOptions } from "./primitives.js";
 import { Queue, type QueueOptions } from "./queue.js";
 import { Semaphore, type SemaphoreOptions } from "./semaphore.js";
+import { OPEN_PATH, RENEW_PATH } from "./session.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
 import { ShardGroup, type ShardConfig } from "./shard-group.js";
+import * as validate from "./validate.js";
+
+const HEALTH_TIMEOUT = 2000;
+
+/** The result of `Client.health`. */
+export interface Health {
+  /** Whether the state is `connected`. */
+  healthy: boolean;
+  state: SessionState;
+  /** Milliseconds until the session is lost unless a renewal succeeds, or 0 without a session. */
+  timeLeft: number;
+  /** Why the client is not healthy. */
+  error?: BatonError;
+}
 
 /** The features of one member and its cluster. */
 export interface Capabilities {
@@ -31,6 +48,44 @@ export class Client implements AsyncDisposable {
     this.#core = new Core(resolveSettings(options));
     this.locks = new LockManager(this.#core);
     this.kv = new KeyValueStore(this.#core);
+  }
+
+  /** State of the session. Reads the clock and does no IO. */
+  get state(): SessionState {
+    return this.#core.sessions.updateState();
+  }
+
+  /** Passes each later change of `state` to `listener`, in order, and logs its errors. Returns a function that unsubscribes. */
+  onState(listener: (state: SessionState) => unknown): () => void {
+    validate.callable(listener, "listener");
+    return this.#core.sessions.subscribe(listener);
+  }
+
+  /**
+   * Checks the session, and reports a failure in the result. Does no IO while a session lives. Otherwise tries to open one within
+   * `timeout` (default: 2 s), so that a probe recovers without other traffic. Rejects only if an option is invalid.
+   */
+  async health(options: { timeout?: number | undefined } = {}): Promise<Health> {
+    validate.options(options, { timeout: validate.timeout });
+    const { sessions, transport, closing } = this.#core;
+    let failure: BatonError | undefined;
+    try {
+      if (sessions.timeLeft === 0) {
+        closing.throwIfAborted();
+        await sessions.current([closing], options.timeout ?? HEALTH_TIMEOUT);
+      }
+    } catch (cause) {
+      failure = cause instanceof BatonError ? cause : new BatonError(messageOf(cause), { cause });
+    }
+    const { state } = this;
+    const { timeLeft } = sessions;
+    if (state === "connected") return { healthy: true, state, timeLeft };
+    return {
+      healthy: false,
+      state,
+      timeLeft,
+      error: failure ?? transport.unavailable(state === "at_risk" ? RENEW_PATH : OPEN_PATH),
+    };
   }
 
   semaphore(name: string, options: SemaphoreOptions = {}): Semaphore {

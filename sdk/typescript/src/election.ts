@@ -1,8 +1,8 @@
-import { isAborted, onAbort, sleep, type Signals } from "./async.js";
-import { WAIT_RULES, type Core, type SignalOptions, type WaitOptions } from "./core.js";
+import { isAborted, onAbort, sleep } from "./async.js";
+import type { Core, SignalOptions } from "./core.js";
 import { isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
 import { acquire, type Grant, type Resource } from "./grant.js";
-import { acquireHold, Hold, runUnder } from "./hold.js";
+import { acquireHold, Hold, HOLD_RULES, runUnder, type HoldOptions } from "./hold.js";
 import { RETRY_PAUSE } from "./session.js";
 import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
@@ -11,6 +11,14 @@ import { int64, type Place } from "./wire.js";
 
 /** Minimum pause after an outage has ended a term. The callback may fail again at once, for example on a call to another cluster. */
 const OUTAGE_PAUSE = 200;
+
+/** Options of a campaign for one term. */
+export type CampaignOptions = HoldOptions;
+
+/** Options of a candidate that campaigns repeatedly. `signal` stops it, and `maxHold` limits each term. */
+export type RunOptions = Omit<CampaignOptions, "timeout">;
+
+const RUN_RULES = { signal: HOLD_RULES.signal, maxHold: HOLD_RULES.maxHold };
 
 /** The leader of an election. */
 export interface Leader {
@@ -46,14 +54,14 @@ export class Election {
   }
 
   /** Waits to become the leader for one term, for `await using` or an explicit `resign`. */
-  campaign(value: string, options?: WaitOptions): Promise<Leadership>;
+  campaign(value: string, options?: CampaignOptions): Promise<Leadership>;
   /** Runs `callback` as the leader, and then resigns. Rejects with `Lost` if the leadership was lost meanwhile. */
   campaign<T>(value: string, callback: Callback<T>): Promise<T>;
-  campaign<T>(value: string, options: WaitOptions, callback: Callback<T>): Promise<T>;
-  async campaign<T>(value: string, second: WaitOptions | Callback<T> = {}, third?: Callback<T>): Promise<Leadership | T> {
+  campaign<T>(value: string, options: CampaignOptions, callback: Callback<T>): Promise<T>;
+  async campaign<T>(value: string, second: CampaignOptions | Callback<T> = {}, third?: Callback<T>): Promise<Leadership | T> {
     const [options, callback] = typeof second === "function" ? [{}, second] : [second, third];
     validate.text(value, "value");
-    validate.options<WaitOptions>(options, WAIT_RULES);
+    validate.options<CampaignOptions>(options, { ...HOLD_RULES, ...RUN_RULES });
     if (callback !== undefined) validate.callable(callback, "callback");
     const grant = await acquireHold(this.#core, this.#resource(value), options, callback ? "nested" : "bare");
     const leadership = new Leadership(this.#core, grant);
@@ -65,12 +73,12 @@ export class Election {
    * or `OutcomeUnknown`. Otherwise settles like the callback. Aborting `signal` or closing the client aborts the leadership's signal,
    * waits for the callback, resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
    */
-  async run<T>(value: string, callback: Callback<T>, options: SignalOptions = {}): Promise<T | undefined> {
+  async run<T>(value: string, callback: Callback<T>, options: RunOptions = {}): Promise<T | undefined> {
     validate.text(value, "value");
     validate.callable(callback, "callback");
-    validate.options(options, { signal: validate.signal });
+    validate.options(options, RUN_RULES);
     this.#core.closing.throwIfAborted();
-    return this.#core.track(() => this.#run(value, callback, [options.signal, this.#core.closing]));
+    return this.#core.track(() => this.#run(value, callback, options));
   }
 
   /** Returns the current leader, or null if there is none. */
@@ -93,7 +101,9 @@ export class Election {
     return { kind: "election", name: this.name, fields: { value } };
   }
 
-  async #run<T>(value: string, callback: Callback<T>, stopSignals: Signals): Promise<T | undefined> {
+  async #run<T>(value: string, callback: Callback<T>, options: RunOptions): Promise<T | undefined> {
+    const { maxHold } = options;
+    const stopSignals = [options.signal, this.#core.closing];
     const outer = enclosing();
     const signals = [...stopSignals, ...Tenure.lossSignals(outer)];
     const warn = (problem: string, error: unknown): void =>
@@ -101,7 +111,7 @@ export class Election {
     while (!isAborted(signals)) {
       let grant: Grant;
       try {
-        grant = await acquire(this.#core, this.#resource(value), { timeout: Infinity, signals, outlastsOutage: true });
+        grant = await acquire(this.#core, this.#resource(value), { timeout: Infinity, signals, outlastsOutage: true, maxHold });
       } catch (error) {
         if (isAborted(signals)) break;
         if (isPermanent(error)) throw error;

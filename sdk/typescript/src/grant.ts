@@ -1,6 +1,7 @@
 // The protocol of one hold: joining the wait queue, waiting, and releasing.
 
 import {
+  after,
   Deferred,
   foreground,
   isAborted,
@@ -13,8 +14,10 @@ import {
 } from "./async.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { Busy, Conflict, Deadlock, hasReason, Lost, Unavailable } from "./errors.js";
+import { Busy, Closed, Conflict, Deadlock, hasReason, Lost, Unavailable } from "./errors.js";
+import { observe, type Completion, type Operation, type Outcome } from "./hooks.js";
 import type { Session, TrackedHold } from "./session.js";
+import type { Settings } from "./settings.js";
 import { Tenure } from "./tenure.js";
 import { ATTEMPT_TIMEOUT } from "./transport.js";
 import { show } from "./validate.js";
@@ -40,6 +43,7 @@ export interface Request {
   enclosing?: readonly Tenure[];
   /** Whether to wait for an unreachable cluster until `timeout`, as a request does once it has been queued. */
   outlastsOutage?: boolean;
+  maxHold?: number | undefined;
 }
 
 /** A hold in one session, from its request to its release. */
@@ -56,7 +60,12 @@ export class Grant extends Tenure implements TrackedHold {
   readonly decided = new Deferred<Error | undefined>();
   /** Called when an operator drains the registered instance. */
   onDrain: (() => void) | undefined;
+  /** Set if the hold's callback has thrown. */
+  failure: { error: unknown } | undefined;
   #lost: Lost | undefined;
+  #complete: Completion | undefined;
+  #cancelEviction: Cleanup | undefined;
+  #delivery: Promise<Lost | undefined> | undefined;
   #released: Promise<Lost | undefined> | undefined;
   #letExit: Cleanup | undefined;
   #hasStreamedStatus = false;
@@ -105,6 +114,23 @@ export class Grant extends Tenure implements TrackedHold {
     }
   }
 
+  /** Starts the maximum hold time, and tells the hooks of the grant. */
+  begin({ settings, sessions }: Core, maxHold: number | undefined): void {
+    const complete = observeResource(settings, "hold", this.resource, this.token);
+    if (complete)
+      this.#complete = (outcome, error) => complete(outcome === "lost" && sessions.isClosed ? "cancelled" : outcome, error);
+    if (this.#lost) this.#complete?.("lost", this.#lost);
+    if (maxHold !== undefined) sessions.inBackground(() => this.limitTo(maxHold, () => this.#exceed(maxHold)));
+  }
+
+  override lose(error: Lost): void {
+    // A listener of the signal may release the hold, which would look like a dismissal.
+    const complete = this.isEnded ? undefined : this.#complete;
+    if (complete) this.#complete = undefined;
+    super.lose(error);
+    complete?.("lost", error);
+  }
+
   dismiss(error: Lost): void {
     if (this.#lost || this.isEnded) return;
     this.#lost = error;
@@ -113,7 +139,6 @@ export class Grant extends Tenure implements TrackedHold {
     this.lost.abort(error);
   }
 
-  /** Reads the clock, and returns the reason why the hold is unsafe, if it is. */
   loss(): Lost | undefined {
     this.refresh();
     return this.#lost ?? (this.#released && new Lost("RELEASED", `${this.description} was released`));
@@ -129,8 +154,43 @@ export class Grant extends Tenure implements TrackedHold {
     if (this.#released) return this.#released.then(() => undefined);
     this.end();
     this.#letExit?.();
-    return (this.#released = this.session.releaseHold(this.id, timeout, latest).then((reported) => (this.#lost ??= reported)));
+    this.#cancelEviction?.();
+    return (this.#released = this.#deliver(timeout, latest).then((reported) => {
+      if (this.#lost) this.#complete?.("cancelled", this.#lost);
+      else if (reported) this.#complete?.("lost", reported);
+      else this.#complete?.(this.failure ? "error" : "ok", this.failure?.error);
+      return (this.#lost ??= reported);
+    }));
   }
+
+  #deliver(timeout: number, latest: number): Promise<Lost | undefined> {
+    return (this.#delivery ??= this.session.releaseHold(this.id, timeout, latest));
+  }
+
+  /** The work may be hung, so the release does not wait for it. The tenure does not end, so nested work keeps failing. */
+  #exceed(maxHold: number): void {
+    const message = `${this.description} exceeded its maximum hold time of ${maxHold} ms`;
+    this.#cancelEviction = after(this.session.stopMargin, () => void this.#deliver(EXCHANGE_TIMEOUT_MIN, -Infinity));
+    this.lose(new Lost("TIME_LIMIT", message));
+    this.session.warn(`${message}, and is released within ${this.session.stopMargin} ms`);
+  }
+}
+
+/** Memberships are not reported, because they replace and dismiss their holds routinely. */
+function observeResource(
+  settings: Settings,
+  kind: Operation["kind"],
+  { kind: resource, name }: Resource,
+  token?: bigint,
+): Completion | undefined {
+  if (settings.hooks.length === 0 || (resource !== "lock" && resource !== "semaphore" && resource !== "election")) return undefined;
+  return observe(settings, { kind, resource, name, ...(token !== undefined && { token }) });
+}
+
+function outcomeOf(error: unknown, signals: Signals): Outcome {
+  if (error instanceof Busy) return "busy";
+  if (error instanceof Lost) return "lost";
+  return error instanceof Closed || isAborted(signals) ? "cancelled" : "error";
 }
 
 export function describe({ kind, name }: Pick<Resource, "kind" | "name">): string {
@@ -139,6 +199,19 @@ export function describe({ kind, name }: Pick<Resource, "kind" | "name">): strin
 
 /** Acquires a resource. Whatever it throws, it leaves nothing in the wait queue. */
 export async function acquire(core: Core, resource: Resource, request: Request): Promise<Grant> {
+  const complete = observeResource(core.settings, "acquire", resource);
+  try {
+    const grant = await waitForGrant(core, resource, request);
+    complete?.("ok");
+    grant.begin(core, request.maxHold);
+    return grant;
+  } catch (error) {
+    complete?.(outcomeOf(error, request.signals), error);
+    throw error;
+  }
+}
+
+async function waitForGrant(core: Core, resource: Resource, request: Request): Promise<Grant> {
   const deadline = now() + request.timeout;
   let outlastsOutage = request.outlastsOutage ?? false;
   for (;;) {

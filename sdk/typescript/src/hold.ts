@@ -1,12 +1,24 @@
 // A hold as the application sees it, and the scope of a callback that runs under one.
 
-import type { Core, WaitOptions } from "./core.js";
+import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Invalid, Lost } from "./errors.js";
 import { acquire, describe, Grant, type Resource } from "./grant.js";
 import { keyField, putFields, type Response, type Value } from "./kv.js";
 import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import { int64 } from "./wire.js";
+
+/** Options of a request for a lock, permits or a leadership. */
+export interface HoldOptions extends WaitOptions {
+  /**
+   * Time in milliseconds after the grant at which the hold is lost with the code `TIME_LIMIT`. One stop margin later, the client releases
+   * the hold **even if its work still runs**. Nested holds only get the loss signal. Default: unlimited.
+   */
+  maxHold?: number | undefined;
+}
+
+/** @internal */
+export const HOLD_RULES = { ...WAIT_RULES, maxHold: validate.millis(1) };
 
 /** One operation of a fenced write. */
 export type Write = { put: string; value: Value } | { delete: string };
@@ -34,6 +46,14 @@ export class Hold implements AsyncDisposable {
     this.token = grant.token;
     this.signal = grant.lost.signal;
     this.releaseRequested = grant.releaseRequested.signal;
+  }
+
+  /**
+   * Milliseconds until `signal` aborts unless a renewal succeeds, or 0 after a loss or a release. `maxHold` caps it, and so do the limits
+   * of the enclosing holds and jobs.
+   */
+  get timeLeft(): number {
+    return this.#grant.timeLeft;
   }
 
   /** Throws `Lost` unless the hold is still safe. Reads the clock, so it also fails right after the event loop was blocked. */
@@ -116,11 +136,16 @@ export class Hold implements AsyncDisposable {
 }
 
 /** @internal Acquires a lock, permits or one term. A `nested` request is for a callback, and depends on the work around the caller. */
-export async function acquireHold(core: Core, resource: Resource, options: WaitOptions, form: Form): Promise<Grant> {
+export async function acquireHold(core: Core, resource: Resource, options: HoldOptions, form: Form): Promise<Grant> {
   const callers = enclosing();
   const outer = form === "nested" ? callers : [];
   const signals = [options.signal, ...Tenure.lossSignals(outer), core.isRunning(callers) ? undefined : core.closing];
-  const grant = await acquire(core, resource, { timeout: options.timeout ?? Infinity, signals, enclosing: outer });
+  const grant = await acquire(core, resource, {
+    timeout: options.timeout ?? Infinity,
+    signals,
+    enclosing: outer,
+    maxHold: options.maxHold,
+  });
   if (form === "bare") grant.acquiredIn = callers;
   return grant;
 }
@@ -142,6 +167,7 @@ export function runUnder<H extends Hold, T>(
       hold.signal.throwIfAborted();
       result = await callback(hold);
     } catch (error) {
+      grant.failure = { error };
       await hold.release().catch(() => undefined);
       throw error;
     }

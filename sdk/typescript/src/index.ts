@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-export { Client, type Capabilities } from "./client.js";
+export { Client, type Capabilities, type Health } from "./client.js";
 export type { Config, ConfigSnapshot, LiveConfig, LoadOptions } from "./config.js";
 export type { SignalOptions, WaitOptions } from "./core.js";
 export type {
@@ -13,7 +13,7 @@ export type {
   Registration,
   Service,
 } from "./discovery.js";
-export type { Election, Leader, Leadership } from "./election.js";
+export type { CampaignOptions, Election, Leader, Leadership, RunOptions } from "./election.js";
 export {
   BatonError,
   Busy,
@@ -33,7 +33,8 @@ export {
   type BatonErrorOptions,
   type LostCode,
 } from "./errors.js";
-export type { Hold, Write } from "./hold.js";
+export type { Hold, HoldOptions, Write } from "./hold.js";
+export type { Completion, Hook, Operation, Outcome, SessionState } from "./hooks.js";
 export { JobFailed, type Encoding, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
 export type { KeyValue, KeyValueStore, Value } from "./kv.js";
 export type { LockOptions, Lock, LockInfo, LockManager, LockMode, LockSnapshot } from "./locks.js";

@@ -1,7 +1,5 @@
 // Jobs as handlers and operators see them.
 
-import { after, type Cleanup } from "./async.js";
-import { Stopwatch } from "./clock.js";
 import { Invalid, Lost, messageOf } from "./errors.js";
 import type { Value } from "./kv.js";
 import type { Session, TrackedClaim } from "./session.js";
@@ -86,9 +84,6 @@ export class Claim extends Tenure implements TrackedClaim {
   /** Tells the handler to stop: on a loss, or after the grace period of a stopping worker. */
   readonly stop = new AbortController();
   readonly results: object[] = [];
-  readonly #age = new Stopwatch();
-  readonly #timeLimit: number;
-  readonly #cancelTimer: Cleanup;
 
   constructor(
     session: Session,
@@ -99,8 +94,7 @@ export class Claim extends Tenure implements TrackedClaim {
     super(session);
     this.id = job.id ?? "";
     this.token = wire.int64(job.fencing_token);
-    this.#timeLimit = timeLimit;
-    this.#cancelTimer = after(timeLimit, () => this.#exceedTimeLimit());
+    this.limitTo(timeLimit, () => this.lose(new Lost("TIME_LIMIT", `job ${this.id} exceeded its time limit of ${timeLimit} ms`)));
     session.addClaim(this);
   }
 
@@ -108,7 +102,6 @@ export class Claim extends Tenure implements TrackedClaim {
     return `job ${this.id} of queue ${validate.show(this.queue)}`;
   }
 
-  /** Reads the clock, and returns the reason why the claim is unsafe, if it is. */
   loss(): Lost | undefined {
     return this.refresh() ?? (this.isEnded ? new Lost("CLAIM_ENDED", `the handler of job ${this.id} has returned`) : undefined);
   }
@@ -121,16 +114,7 @@ export class Claim extends Tenure implements TrackedClaim {
   /** Records that the handler has returned, and returns the loss if there was one. */
   finish(): Lost | undefined {
     this.end();
-    this.#cancelTimer();
     return this.refresh();
-  }
-
-  protected override checkDeadline(): void {
-    if (this.session.isAlive() && this.#age.elapsed() >= this.#timeLimit) this.#exceedTimeLimit();
-  }
-
-  #exceedTimeLimit(): void {
-    this.lose(new Lost("TIME_LIMIT", `job ${this.id} exceeded its time limit of ${this.#timeLimit} ms`));
   }
 }
 
@@ -148,6 +132,11 @@ export class Job<T> extends JobInfo<T> {
     this.token = claim.token;
     this.signal = claim.stop.signal;
     this.#claim = claim;
+  }
+
+  /** Milliseconds until the claim is lost unless a renewal succeeds, capped by the time limit. 0 once `signal` has aborted. */
+  get timeLeft(): number {
+    return this.signal.aborted ? 0 : this.#claim.timeLeft;
   }
 
   /** Throws `Lost` if the handler should stop. Reads the clock. */

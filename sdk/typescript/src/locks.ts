@@ -1,16 +1,16 @@
 // Locks, in the form of the Web Locks API.
 
 import { race } from "./async.js";
-import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import type { Core } from "./core.js";
 import { Busy } from "./errors.js";
 import { describe, type Grant, type Resource } from "./grant.js";
-import { acquireHold, Hold, runUnder, type Form } from "./hold.js";
+import { acquireHold, Hold, HOLD_RULES, runUnder, type Form, type HoldOptions } from "./hold.js";
 import * as validate from "./validate.js";
 import { int64, type Place } from "./wire.js";
 
 export type LockMode = "exclusive" | "shared";
 
-export interface LockOptions extends WaitOptions {
+export interface LockOptions extends HoldOptions {
   /** Shared holders exclude only exclusive ones, as in a read-write lock. Default: `exclusive`. */
   mode?: LockMode | undefined;
   /** Gives null instead of waiting. Cannot be combined with `signal` or `timeout`. */
@@ -111,10 +111,10 @@ export class LockManager {
 
   async #acquire(name: string, options: LockOptions, form: Form): Promise<Grant | null> {
     checkOptions(options);
-    const { mode, also, value, ifAvailable, signal, timeout = ifAvailable ? 0 : Infinity } = options;
+    const { mode, also, value, ifAvailable, signal, maxHold, timeout = ifAvailable ? 0 : Infinity } = options;
     const resource: Resource = { kind: "lock", name, fields: { read: mode === "shared" || undefined, also, value } };
     try {
-      return await acquireHold(this.#core, resource, { timeout, signal }, form);
+      return await acquireHold(this.#core, resource, { timeout, signal, maxHold }, form);
     } catch (error) {
       if (ifAvailable && error instanceof Busy) return null;
       throw error;
@@ -141,8 +141,8 @@ function checkOptions(options: LockOptions): void {
   validate.options(options, {
     mode: asTypeError(validate.oneOf("exclusive", "shared")),
     ifAvailable: asTypeError(validate.flag),
-    signal: asTypeError(WAIT_RULES.signal),
-    timeout: WAIT_RULES.timeout,
+    ...HOLD_RULES,
+    signal: asTypeError(HOLD_RULES.signal),
     also: validate.listOf(validate.nonEmpty),
     value: validate.text,
     steal: (steal) => {

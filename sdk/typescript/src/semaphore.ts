@@ -1,6 +1,6 @@
-import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import type { Core } from "./core.js";
 import type { Grant } from "./grant.js";
-import { acquireHold, Hold, runUnder, type Form } from "./hold.js";
+import { acquireHold, Hold, HOLD_RULES, runUnder, type Form, type HoldOptions } from "./hold.js";
 import * as validate from "./validate.js";
 
 export interface SemaphoreOptions {
@@ -8,7 +8,7 @@ export interface SemaphoreOptions {
   limit?: number | undefined;
 }
 
-export interface PermitOptions extends WaitOptions {
+export interface PermitOptions extends HoldOptions {
   /** Number of permits to acquire at once. Default: 1. */
   permits?: number | undefined;
   /** Text that other clients see for this holder or waiter. */
@@ -55,7 +55,7 @@ export class Semaphore {
   }
 
   #acquire(options: PermitOptions, form: Form): Promise<Grant> {
-    validate.options(options, { ...WAIT_RULES, permits: validate.integer(1), value: validate.text });
+    validate.options(options, { ...HOLD_RULES, permits: validate.integer(1), value: validate.text });
     const { permits, value } = options;
     const fields = { permits, value, limit: this.#limit };
     return acquireHold(this.#core, { kind: "semaphore", name: this.name, fields }, options, form);

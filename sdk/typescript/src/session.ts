@@ -2,9 +2,10 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-import { foreground, race, sleep, TIMED_OUT, type Signals } from "./async.js";
+import { foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
+import { shielded, type SessionState } from "./hooks.js";
 import type { Settings } from "./settings.js";
 import type { Tenure } from "./tenure.js";
 import { ATTEMPT_TIMEOUT, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
@@ -19,7 +20,8 @@ export const RETRY_PAUSE = 500;
  * streams at once, the TLS handshakes would make their renewals time out.
  */
 const WATCH_DEFERRAL = 3000;
-const OPEN_PATH = "/v1/session/open";
+export const OPEN_PATH = "/v1/session/open";
+export const RENEW_PATH = "/v1/session/renew";
 
 export interface TrackedHold extends Tenure {
   update(status: HoldStatus, isStreamed: boolean): void;
@@ -40,11 +42,20 @@ function claimKey(queue: string | undefined, id: string | undefined, token: bigi
   return [queue, id, token].join("/");
 }
 
+interface Owner {
+  /** Runs whenever the state may have changed. */
+  onChange: () => void;
+  onClosed: () => void;
+}
+
 export class Session {
   readonly warn: Settings["warn"];
+  /** Time between the deadline and the earliest expiry on the server. */
+  readonly stopMargin: number;
   readonly #transport: Transport;
   readonly #ttl: number;
-  readonly #onClosed: () => void;
+  readonly #renewalInterval: number;
+  readonly #owner: Owner;
   readonly #ended = new AbortController();
   readonly #holds = new Map<bigint, TrackedHold>();
   readonly #claims = new Map<string, TrackedClaim>();
@@ -61,13 +72,15 @@ export class Session {
     lease: { sent: Stopwatch; safeMs: number; ttl: number },
     transport: Transport,
     settings: Settings,
-    onClosed: () => void,
+    owner: Owner,
   ) {
     this.#transport = transport;
     this.warn = settings.warn;
     this.#ttl = lease.ttl;
-    this.#lease = lease;
-    this.#onClosed = onClosed;
+    this.stopMargin = Math.max(settings.stopMargin, lease.ttl - lease.safeMs);
+    this.#lease = { sent: lease.sent, safeMs: lease.ttl - this.stopMargin };
+    this.#renewalInterval = (lease.ttl / 3) * (this.#lease.safeMs / lease.safeMs);
+    this.#owner = owner;
     for (const task of [this.#watchDeadline(), this.#renew(), this.#watch()]) this.#supervise(task);
   }
 
@@ -76,9 +89,20 @@ export class Session {
     return this.#ended.signal;
   }
 
+  /** Reads the clock. */
+  get state(): SessionState {
+    if (!this.isAlive()) return "lost";
+    return this.#untilAtRisk() > 0 ? "connected" : "at_risk";
+  }
+
+  /** Returns the time until the deadline. */
+  remaining(): number {
+    return this.#lease.safeMs - this.#lease.sent.elapsed();
+  }
+
   /** Reads the clock, and ends the session if its deadline has passed. */
   isAlive(): boolean {
-    if (!this.ended.aborted && this.#remaining() <= 0) {
+    if (!this.ended.aborted && this.remaining() <= 0) {
       const message = `session ${this.id} was not renewed in time: the cluster was unreachable or the event loop was blocked`;
       this.end(new Lost("RENEWAL_FAILED", message));
     }
@@ -89,6 +113,7 @@ export class Session {
   end(error: Lost): void {
     if (this.ended.aborted) return;
     this.#ended.abort(error);
+    this.#owner.onChange();
     for (const dependent of [...this.#holds.values(), ...this.#claims.values()]) dependent.lose(error);
     this.#closeIfUnused();
   }
@@ -152,7 +177,7 @@ export class Session {
   close(): Promise<void> {
     return (this.#closing ??= this.#transport
       .call("/v1/session/close", { session: this.id }, this.#closeOptions())
-      .then(this.#onClosed, this.#onClosed));
+      .then(this.#owner.onClosed, this.#owner.onClosed));
   }
 
   /** Closes the session, unless work still uses a hold or claim. In that case, releases only the other holds. Never rejects. */
@@ -171,8 +196,8 @@ export class Session {
     if (this.ended.aborted && this.#holds.size + this.#claims.size === 0) void this.close();
   }
 
-  #remaining(): number {
-    return this.#lease.safeMs - this.#lease.sent.elapsed();
+  #untilAtRisk(): number {
+    return this.#lease.safeMs / 2 - this.#lease.sent.elapsed();
   }
 
   /** Ends the session if a background task fails beyond its own retries, so that renewals never continue without it. */
@@ -185,7 +210,11 @@ export class Session {
   }
 
   #watchDeadline(): Promise<void> {
-    return this.#repeat("check the deadline of", () => sleep(Math.min(this.#remaining(), DEADLINE_CHECK_INTERVAL), [this.ended]));
+    return this.#repeat("check the deadline of", () => {
+      const untilAtRisk = this.#untilAtRisk();
+      this.#owner.onChange();
+      return sleep(Math.min(untilAtRisk > 0 ? untilAtRisk : this.remaining(), DEADLINE_CHECK_INTERVAL), [this.ended]);
+    });
   }
 
   async #renew(): Promise<void> {
@@ -198,11 +227,12 @@ export class Session {
       onSend: () => (sent = new Stopwatch()),
     };
     await this.#repeat("renew", async () => {
-      await sleep(this.#ttl / 3 - sent.elapsed(), [this.ended]);
+      await sleep(this.#renewalInterval - sent.elapsed(), [this.ended]);
       if (!this.isAlive()) return;
-      const response = await this.#transport.call<{ safe_ms?: number }>("/v1/session/renew", { session: this.id }, options);
-      const safeMs = response.safe_ms ?? 0;
-      if (this.isAlive() && safeMs - sent.elapsed() > this.#remaining()) this.#lease = { sent, safeMs };
+      const response = await this.#transport.call<{ safe_ms?: number }>(RENEW_PATH, { session: this.id }, options);
+      const safeMs = Math.min(response.safe_ms ?? 0, this.#ttl - this.stopMargin);
+      if (this.isAlive() && safeMs - sent.elapsed() > this.remaining()) this.#lease = { sent, safeMs };
+      this.#owner.onChange();
     });
   }
 
@@ -282,7 +312,7 @@ export class Session {
   }
 }
 
-/** Opens a session on first use, and a new one after it has ended. */
+/** Opens a session on first use, and a new one after it has ended. Reports the state of the current one. */
 export class Sessions {
   readonly #transport: Transport;
   readonly #settings: Settings;
@@ -291,12 +321,49 @@ export class Sessions {
   readonly #context = new AsyncResource("BatonSession");
   /** The current session, and those that have ended but are not closed yet. */
   readonly #unclosed = new Set<Session>();
+  readonly #listeners = new Set<(state: SessionState) => unknown>();
+  #state: SessionState = "idle";
   #current: Session | undefined;
   #opening: Promise<void> | undefined;
 
   constructor(transport: Transport, settings: Settings) {
     this.#transport = transport;
     this.#settings = settings;
+    for (const hook of settings.hooks) this.subscribe((state) => hook.onState?.(state));
+  }
+
+  get isClosed(): boolean {
+    return this.#closed.signal.aborted;
+  }
+
+  /** Time until the current session is lost unless a renewal succeeds. */
+  get timeLeft(): number {
+    return this.#current?.isAlive() ? Math.max(this.#current.remaining(), 0) : 0;
+  }
+
+  subscribe(listener: (state: SessionState) => unknown): Cleanup {
+    // The wrapper gives each subscription of the same listener its own identity.
+    const entry = (state: SessionState): unknown => listener(state);
+    this.#listeners.add(entry);
+    return () => void this.#listeners.delete(entry);
+  }
+
+  /** Reads the clock, reports any change to the listeners, and returns the state. */
+  updateState(): SessionState {
+    const state = this.isClosed ? "closed" : (this.#current?.state ?? "idle");
+    if (state === this.#state) return state;
+    this.#state = state;
+    for (const listener of this.#listeners) {
+      const notify = (): void =>
+        shielded(this.#settings.warn, "a state listener", () => this.#listeners.has(listener) && listener(state));
+      this.inBackground(() => queueMicrotask(notify));
+    }
+    return state;
+  }
+
+  /** Calls `work` outside the caller's async context. */
+  inBackground<T>(work: () => T): T {
+    return this.#context.runInAsyncScope(work);
   }
 
   /** Returns a live session, or throws `Unavailable`. */
@@ -305,7 +372,7 @@ export class Sessions {
     for (;;) {
       this.#closed.signal.throwIfAborted();
       if (this.#current?.isAlive()) return this.#current;
-      this.#opening ??= this.#context.runInAsyncScope(() => this.#open()).finally(() => (this.#opening = undefined));
+      this.#opening ??= this.inBackground(() => this.#open()).finally(() => (this.#opening = undefined));
       const opened = race(this.#opening, [...signals, this.#closed.signal], timeout - waited.elapsed());
       try {
         if ((await foreground(opened)) === TIMED_OUT) throw this.#transport.unavailable(OPEN_PATH);
@@ -318,6 +385,7 @@ export class Sessions {
   /** Marks all holds as lost, and closes the sessions on the server. A session with a tenure that is in use expires instead. */
   async close(isInUse: (tenure: Tenure) => boolean): Promise<void> {
     this.#closed.abort(new Closed("the client is closed"));
+    this.updateState();
     this.#current?.end(new Lost("SESSION_EXPIRED", "the client was closed"));
     await Promise.all([...this.#unclosed].map((session) => session.closeExcept(isInUse)));
   }
@@ -332,9 +400,10 @@ export class Sessions {
     this.#closed.signal.throwIfAborted();
     const { session: id, ttl_ms: ttl, safe_ms: safeMs } = response;
     if (!id || !ttl || !safeMs) throw new BatonError(`the response to ${OPEN_PATH} lacks session, ttl_ms or safe_ms`);
-    const onClosed = (): void => void this.#unclosed.delete(session);
-    const session = new Session(int64(id), { sent, safeMs, ttl }, this.#transport, this.#settings, onClosed);
+    const owner: Owner = { onChange: () => this.updateState(), onClosed: () => this.#unclosed.delete(session) };
+    const session = new Session(int64(id), { sent, safeMs, ttl }, this.#transport, this.#settings, owner);
     this.#unclosed.add(session);
     this.#current = session;
+    this.updateState();
   }
 }

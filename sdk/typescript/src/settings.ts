@@ -4,6 +4,7 @@ import { hostname, userInfo } from "node:os";
 import { basename } from "node:path";
 
 import { Invalid } from "./errors.js";
+import type { Hook } from "./hooks.js";
 import * as validate from "./validate.js";
 
 /** Receives the problems that background work cannot throw to a caller. `console` and most logging libraries fit. */
@@ -38,6 +39,13 @@ export interface ClientOptions {
   commandTimeout?: number | undefined;
   /** Maximum time for which `close` waits for running callbacks and handlers. May be 0. Default: 30 s. */
   closeTimeout?: number | undefined;
+  /**
+   * Minimum time between the loss signal and the moment when the server can expire the session. At most half of the TTL. The default,
+   * and the least that takes effect, is the server's margin: a tenth of the TTL.
+   */
+  stopMargin?: number | undefined;
+  /** Observers for metrics and tracing, called in order. */
+  hooks?: readonly Hook[] | undefined;
   /** Default: `console`. */
   logger?: Logger | undefined;
 }
@@ -59,6 +67,8 @@ export interface Settings {
   dialTimeout: number;
   commandTimeout: number;
   closeTimeout: number;
+  stopMargin: number;
+  hooks: readonly Hook[];
   warn: (message: string) => void;
 }
 
@@ -83,6 +93,8 @@ export function resolveSettings(given: ClientOptions): Settings {
     dialTimeout: validate.millis(1),
     commandTimeout: validate.millis(1),
     closeTimeout: validate.millis(0),
+    stopMargin: validate.millis(0),
+    hooks: validate.listOf(validate.rule("an object whose onState and start are methods, if present", isHook)),
     logger: validate.rule("an object with a warn method", (v) => validate.isObject(v) && typeof v.warn === "function"),
   });
   const tls = resolveTls(given);
@@ -90,22 +102,35 @@ export function resolveSettings(given: ClientOptions): Settings {
   const isTls = !(variable("INSECURE_TRANSPORT", parseFlag) ?? !hasTlsSettings);
   const token = resolveToken(given);
   const logger = given.logger ?? console;
+  const ttl = given.ttl ?? variable("TTL", parseDuration, ["BATON_"]) ?? 10_000;
+  const stopMargin = given.stopMargin ?? variable("STOP_MARGIN", parseDurationOrZero, ["BATON_"]) ?? 0;
+  if (stopMargin > ttl / 2) {
+    const field = given.stopMargin === undefined ? "BATON_STOP_MARGIN" : "stopMargin";
+    throw new Invalid(`invalid ${field} ${stopMargin} ms: must be at most half of the TTL of ${ttl} ms; raise the TTL`);
+  }
   return {
     endpoints: parseEndpoints(given.endpoints ?? variable("ENDPOINTS", String) ?? "127.0.0.1:2379", isTls),
-    ttl: given.ttl ?? variable("TTL", parseDuration, ["BATON_"]) ?? 10_000,
+    ttl,
     label: given.label ?? variable("LABEL", String, ["BATON_"]) ?? defaultLabel(),
     tls,
     credentials: token === undefined ? resolveCredentials(given) : undefined,
     token,
     dialTimeout: given.dialTimeout ?? variable("DIAL_TIMEOUT", parseDuration) ?? 1500,
     commandTimeout: given.commandTimeout ?? variable("COMMAND_TIMEOUT", parseDuration) ?? 10_000,
-    closeTimeout:
-      given.closeTimeout ?? variable("CLOSE_TIMEOUT", (value, field) => parseDuration(value, field, true), ["BATON_"]) ?? 30_000,
+    closeTimeout: given.closeTimeout ?? variable("CLOSE_TIMEOUT", parseDurationOrZero, ["BATON_"]) ?? 30_000,
+    stopMargin,
+    hooks: [...(given.hooks ?? [])],
     warn: (message) => {
       // A logger that throws or rejects must not end the renewals, or the process.
       new Promise((resolve) => resolve(logger.warn(`baton: ${message}`))).catch(() => undefined);
     },
   };
+}
+
+function isHook(value: unknown): boolean {
+  return (
+    validate.isObject(value) && [value.onState, value.start].every((method) => method === undefined || typeof method === "function")
+  );
 }
 
 function variable<T>(name: string, parse: (value: string, field: string) => T, prefixes = PREFIXES): T | undefined {
@@ -186,6 +211,10 @@ function parseDuration(value: string, field: string, allowsZero = false): number
     field,
   );
   return Math.ceil(total);
+}
+
+function parseDurationOrZero(value: string, field: string): number {
+  return parseDuration(value, field, true);
 }
 
 function parseFlag(value: string, field: string): boolean {

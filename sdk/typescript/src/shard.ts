@@ -73,6 +73,10 @@ export class Ownership extends Grant {
     this.session.removeHold(this.id);
   }
 
+  protected override remaining(): number {
+    return Math.min(super.remaining(), remaining(this.#extension));
+  }
+
   protected override checkDeadline(): void {
     if (this.session.isAlive() && remaining(this.#extension) <= 0) {
       this.lose(new Lost("RENEWAL_FAILED", `shard ${show(this.shard)} was not extended before its deadline`));
@@ -101,6 +105,11 @@ export class Shard {
     this.token = ownership.token;
     this.signal = ownership.stopping.signal;
     this.lost = ownership.lost.signal;
+  }
+
+  /** Milliseconds until `lost` aborts unless the ownership is extended, or 0 once it has ended. */
+  get timeLeft(): number {
+    return this.#ownership.timeLeft;
   }
 
   /** Throws `Lost` if the ownership is unsafe, or `Handoff` if the shard must move. Reads the clock and does no IO. */

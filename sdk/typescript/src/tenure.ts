@@ -2,7 +2,8 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { onAbort, type Cleanup } from "./async.js";
+import { after, onAbort, type Cleanup } from "./async.js";
+import { Stopwatch } from "./clock.js";
 import type { Lost } from "./errors.js";
 import type { Session } from "./session.js";
 
@@ -21,6 +22,7 @@ export abstract class Tenure {
   #unsubscribe: Cleanup | undefined;
   #loss: Lost | undefined;
   #isEnded = false;
+  #limit: { age: Stopwatch; ms: number; exceed: () => void; cancel: Cleanup } | undefined;
 
   constructor(readonly session: Session) {}
 
@@ -47,6 +49,16 @@ export abstract class Tenure {
     return this.#isEnded;
   }
 
+  /** Reads the clock, and returns the time until the loss unless a renewal succeeds. */
+  get timeLeft(): number {
+    if (this.loss()) return 0;
+    const tenures = [this, ...this.#enclosing].filter((tenure) => !tenure.#isEnded);
+    return Math.max(Math.min(...tenures.map((tenure) => tenure.remaining())), 0);
+  }
+
+  /** Reads the clock, and returns the reason why the tenure is unsafe, if it is. */
+  abstract loss(): Lost | undefined;
+
   /** Name for log messages. */
   abstract get description(): string;
 
@@ -72,9 +84,24 @@ export abstract class Tenure {
     return scope.run({ tenures: [this, ...this.#enclosing], isDetached: false }, work);
   }
 
+  /** Calls `exceed` once after `ms`, even after a loss, unless the tenure has ended. */
+  protected limitTo(ms: number, exceed: () => void): void {
+    this.#limit = { age: new Stopwatch(), ms, exceed, cancel: after(ms, () => this.checkDeadline()) };
+  }
+
+  /** Returns the time until the earliest deadline that `checkDeadline` checks. */
+  protected remaining(): number {
+    return Math.min(this.session.remaining(), this.#untilLimit());
+  }
+
   /** Loses the tenure if its own deadline has passed. */
   protected checkDeadline(): void {
     this.session.isAlive();
+    const limit = this.#limit;
+    if (!limit || this.#untilLimit() > 0) return;
+    this.#limit = undefined;
+    limit.cancel();
+    limit.exceed();
   }
 
   /** Reads the clock, and returns the loss of this tenure or of one that it depends on. */
@@ -89,7 +116,12 @@ export abstract class Tenure {
     this.refresh();
     this.#isEnded = true;
     this.#unsubscribe?.();
+    this.#limit?.cancel();
     this.#enclosing = this.acquiredIn = [];
+  }
+
+  #untilLimit(): number {
+    return this.#limit ? this.#limit.ms - this.#limit.age.elapsed() : Infinity;
   }
 }
 

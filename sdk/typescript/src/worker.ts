@@ -5,6 +5,7 @@ import { randomUUID } from "node:crypto";
 import { after, Deferred, isAborted, onAbort, race, sleep } from "./async.js";
 import type { Core } from "./core.js";
 import { hasReason, isPermanent, Lost, messageOf, OutcomeUnknown } from "./errors.js";
+import { observe, type Outcome } from "./hooks.js";
 import { Claim, Job, JobFailed, type Encoding } from "./job.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
@@ -213,6 +214,11 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#claims.add(claim);
     claim.dependOn(this.#enclosing);
     const unsubscribe = onAbort([this.#graceOver.signal], () => claim.dismiss(new Lost("CLAIM_ENDED", "the worker is stopping")));
+    const { settings } = this.#core;
+    const complete =
+      settings.hooks.length > 0
+        ? observe(settings, { kind: "job", resource: "queue", name: this.#queue, token: job.token, jobId: job.id })
+        : undefined;
     let failure: { error: unknown } | undefined;
     try {
       // An earlier handler of the same batch may have blocked the event loop.
@@ -223,21 +229,23 @@ export class Worker<T = unknown> implements AsyncDisposable {
     }
     unsubscribe();
     try {
-      await this.#settle(claim, job, failure);
+      const [outcome, error] = await this.#settle(claim, job, failure);
+      complete?.(outcome, error);
     } catch (error) {
+      complete?.(error instanceof Lost ? (this.#core.sessions.isClosed ? "cancelled" : "lost") : "error", error);
       this.#report(error, job);
     } finally {
       session.removeClaim(claim);
     }
   }
 
-  async #settle(claim: Claim, job: Job<T>, failure: { error: unknown } | undefined): Promise<void> {
+  async #settle(claim: Claim, job: Job<T>, failure: { error: unknown } | undefined): Promise<[Outcome, unknown?]> {
     const loss = claim.finish();
     const body = { queue: claim.queue, id: claim.id, fencing_token: claim.token };
     if (loss && claim.session.isAlive() && Tenure.lossOf(this.#enclosing)) {
       // The server still counts the job as claimed.
       await this.#deliver(claim.session, "/v1/queue/return", body);
-      return;
+      return ["lost", loss];
     }
     if (loss && loss.code !== "TIME_LIMIT") throw loss;
     const fail = async (error: unknown): Promise<void> => {
@@ -251,11 +259,14 @@ export class Worker<T = unknown> implements AsyncDisposable {
       const error = loss ?? failure?.error;
       this.#report(error, job);
       await fail(error);
+      return [loss ? "lost" : "error", error];
     } else if (failure) {
       await this.#deliver(claim.session, "/v1/queue/return", body);
+      return ["cancelled", failure.error];
     } else {
       try {
         await this.#deliver(claim.session, "/v1/queue/acknowledge", { ...body, results: claim.results });
+        return ["ok"];
       } catch (error) {
         // If only the results were refused, the claim remains, and would last as long as the session.
         await fail(error).catch(() => undefined);
