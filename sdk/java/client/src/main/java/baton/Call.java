@@ -49,7 +49,7 @@ final class Call {
     long sentAt;
     /** The address that the last attempt, or its login, used or was connecting to. Null if there was none. */
     InetAddress address;
-    /** How long the last new connection took to open. */
+    /** How long the last attempt, or its login, took to connect. 0 if both reused a connection. */
     long connecting;
     /** Whether an attempt may have taken effect although it did not succeed. */
     boolean uncertain;
@@ -126,6 +126,7 @@ final class Call {
     synchronized void beginAttempt() {
         brokenOff = false;
         address = null;
+        connecting = 0;
         if (retryBody != null && sentAt != 0) {
             body = Arguments.utf8(retryBody.toString());
             serverWait = 0;

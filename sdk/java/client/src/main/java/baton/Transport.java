@@ -96,6 +96,7 @@ final class Transport {
     /** Lets renewals reconnect before the session's stream does. */
     private void defer(Call call) throws InterruptedException {
         while (!call.isCancelled() && Clock.until(call.deadline) > 0) {
+            long end = Clock.after(WATCH_DEFERRAL);
             call.pause(WATCH_DEFERRAL, () -> lastServed.get() == failovers.get());
             long position = failovers.get();
             if (lastServed.get() == position) {
@@ -103,7 +104,7 @@ final class Transport {
                 if (position == failovers.get()) {
                     return;
                 }
-            } else if (running.stream().noneMatch(other -> other.lane == Call.Lane.URGENT)) {
+            } else if (Clock.until(end) <= 0 && running.stream().noneMatch(other -> other.lane == Call.Lane.URGENT)) {
                 return;
             }
         }
@@ -250,6 +251,7 @@ final class Transport {
                 return http.attempt(request, endpoint, "", patience);
             } finally {
                 call.address = request.address;
+                call.connecting = request.connecting;
                 running.remove(request);
             }
         }
