@@ -124,6 +124,17 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         return perform(acquire(timeout), work);
     }
 
+    /** Returns the holders and waiters of all clients. For a lock with several names, it reads the first. */
+    public final LockStatus status() {
+        return LockStatus.from(context.transport.read("/v1/line", Hold.resourceOf(request)));
+    }
+
+    /** Completes {@link Hold#whenReleaseRequested} for the holders, and returns how many were asked. */
+    public final int askToRelease(String reason) {
+        Json body = Hold.resourceOf(request).with("reason", reason);
+        return (int) context.transport.write("/v1/ask-to-release", body).number("asked");
+    }
+
     private Hold acquireUntil(long deadline) throws InterruptedException {
         return new Acquisition(context, request, nested, maxHold, deadline).run();
     }

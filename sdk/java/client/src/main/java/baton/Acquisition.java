@@ -2,6 +2,8 @@ package baton;
 
 /** One request for a hold, across the retries and sessions that it takes. */
 final class Acquisition {
+    private static final long RESIGNATION_POLL_MILLIS = 10;
+
     private final Context context;
     private final Json request;
     private final boolean nested;
@@ -52,9 +54,13 @@ final class Acquisition {
             while (true) {
                 checkAllowed();
                 Hold hold = new Hold(context, context.session(callDeadline), request, null);
-                if (attempt(hold)) {
+                if (request.has("priority") && hold.session.resigning.containsValue(request.text("election"))) {
+                    // The server refuses a priority until the session's previous candidacy has been released.
+                    Thread.sleep(RESIGNATION_POLL_MILLIS);
+                } else if (attempt(hold)) {
                     return hold;
-                } else if (Clock.until(callDeadline) <= 0) {
+                }
+                if (Clock.until(callDeadline) <= 0) {
                     checkAllowed();
                     throw context.transport.unavailable("");
                 }
@@ -122,6 +128,8 @@ final class Acquisition {
                     (e instanceof LostException || e instanceof UnavailableException) && session.loss() != null;
             if (stale || endedWithSession) {
                 return false;
+            } else if (e instanceof InvalidException && e.getMessage().contains("unknown field \"priority\"")) {
+                throw new UnsupportedException("the server does not support priorities; upgrade batond", "UNSUPPORTED");
             }
             throw e;
         } finally {

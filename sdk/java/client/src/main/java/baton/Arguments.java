@@ -13,6 +13,10 @@ final class Arguments {
     private Arguments() {}
 
     static int positive(String name, int value) {
+        return (int) positive(name, (long) value);
+    }
+
+    static long positive(String name, long value) {
         if (value < 1) {
             throw new InvalidException("invalid " + name + " " + value + ": must be at least 1");
         }

@@ -1,18 +1,33 @@
 package baton;
 
 import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 
-/** A running campaign that survives outages and losses. See {@link Election#run}. */
+/** A running campaign that survives outages and losses. See {@link Election#run} and {@link Election#candidate}. */
 public final class Candidate implements AutoCloseable {
     private static final LostException STOPPING =
             new LostException(LostException.Code.RELEASED, "the candidate is stopping");
+    private static final LostException RESIGNING =
+            new LostException(LostException.Code.RELEASED, "the candidate is resigning");
+    /** The wait for a term also polls, because nothing announces a refused handover or the end of the thread. */
+    private static final long POLL_INTERVAL = Clock.millis(100);
 
     private final Task task;
+    private final Consumer<Boolean> onChange;
+    private final Object changed = new Object();
     private volatile Hold term;
+    /** The last term whose work has returned and whose release has been attempted. */
+    private volatile Hold served;
 
-    Candidate(Acquirable candidacy, Acquirable.Action<Exception> lead) {
+    /** Takes either the work of each term or a listener. */
+    Candidate(Acquirable candidacy, Acquirable.Action<Exception> work, Consumer<Boolean> onChange) {
+        this.onChange = onChange;
+        Acquirable.Action<Exception> lead = work == null ? this::announce : work;
         task = new Task(candidacy.context, "candidate");
         task.start(() -> task.supervise(() -> campaign(candidacy, lead)), new Shutdown.Loop(this::stop, 0));
     }
@@ -38,19 +53,48 @@ public final class Candidate implements AutoCloseable {
                 task.pause();
                 continue;
             }
-            if (task.isStopping()) {
-                term.release(Transport.SHORT);
-            } else if (!serve(term, lead)) {
-                return;
+            try {
+                wakeWaiters();
+                if (task.isStopping()) {
+                    term.release(Transport.SHORT);
+                } else if (!serve(term, lead)) {
+                    return;
+                }
+            } finally {
+                served = term;
+                wakeWaiters();
             }
         }
     }
 
-    /** Runs one term, and returns whether it ended by a loss, by an outage or by {@link #close}. */
+    /** The work of a candidate that has a listener. */
+    private void announce(Hold leadership) {
+        // Whatever the listener starts is not nested in the term.
+        task.enter();
+        Threads.shielded(() -> onChange.accept(true));
+        while (!task.isStopping() && leadership.knownLoss() == null && !leadership.hasEnded()) {
+            try {
+                leadership.awaitEnd();
+            } catch (InterruptedException e) {
+                continue;
+            }
+        }
+        // The interrupt that signals the end of the term must not cut the listener's cleanup short.
+        Thread.interrupted();
+        Threads.shielded(() -> onChange.accept(false));
+    }
+
+    private void wakeWaiters() {
+        synchronized (changed) {
+            changed.notifyAll();
+        }
+    }
+
+    /** Runs one term, and returns false if the work has ended it for good. */
     private boolean serve(Hold leadership, Acquirable.Action<Exception> lead) {
         try {
             Acquirable.perform(leadership, Acquirable.withoutResult(lead));
-            return leadership.knownLoss() != null;
+            return onChange != null || leadership.knownLoss() != null || leadership.surrendered;
         } catch (Error e) {
             if (e != leadership.failure) {
                 throw e;
@@ -59,7 +103,7 @@ public final class Candidate implements AutoCloseable {
             return false;
         } catch (Exception e) {
             boolean outage = e instanceof UnavailableException || e instanceof OutcomeUnknownException;
-            if (task.isLost() || task.isStopping()) {
+            if (task.isLost() || task.isStopping() || leadership.surrendered || leadership.knownLoss() == RESIGNING) {
                 return true;
             } else if (leadership.knownLoss() == null && !outage) {
                 task.fail(e);
@@ -76,8 +120,64 @@ public final class Candidate implements AutoCloseable {
 
     /** Reads the clock, and returns whether this candidate leads. */
     public boolean isLeader() {
+        return leadership().isPresent();
+    }
+
+    /** Reads the clock, and returns the current term if this candidate leads. */
+    public Optional<Hold> leadership() {
+        return Optional.ofNullable(term).filter(Hold::isHeld);
+    }
+
+    /** Like {@link #awaitLeadership(Duration)}, without a timeout. */
+    public Hold awaitLeadership() throws InterruptedException, ExecutionException {
+        return awaitLeadershipUntil(Clock.NEVER);
+    }
+
+    /**
+     * Returns the current or next term.
+     *
+     * @throws BusyException if the timeout passes; the campaign continues
+     * @throws ExecutionException if the candidate has failed, as in {@link #await}
+     * @throws ClosedException if the candidate has stopped without a failure
+     */
+    public Hold awaitLeadership(Duration timeout) throws InterruptedException, ExecutionException {
+        return awaitLeadershipUntil(Clock.after(timeout));
+    }
+
+    private Hold awaitLeadershipUntil(long deadline) throws InterruptedException, ExecutionException {
+        while (true) {
+            Hold current = term;
+            if (current != null && current.isHeld()) {
+                return current;
+            } else if (task.hasEnded()) {
+                task.await();
+                throw new ClosedException("the candidate has stopped");
+            } else if (Clock.until(deadline) <= 0) {
+                throw new BusyException("the candidate does not lead after the timeout");
+            }
+            synchronized (changed) {
+                if (term == current) {
+                    TimeUnit.NANOSECONDS.timedWait(changed, Math.min(POLL_INTERVAL, Clock.until(deadline)));
+                }
+            }
+        }
+    }
+
+    /**
+     * Ends the current term, if any, as {@link #close} does. The candidate then campaigns again. Called from the work
+     * or the listener, it returns at once.
+     */
+    public void resign() throws InterruptedException {
         Hold current = term;
-        return current != null && current.isHeld();
+        if (current == null) {
+            return;
+        }
+        current.dismiss(RESIGNING);
+        synchronized (changed) {
+            while (term == current && served != current && !task.isCurrentThread()) {
+                changed.wait();
+            }
+        }
     }
 
     /**

@@ -56,7 +56,12 @@ public final class Client implements AutoCloseable {
 
     /** Returns a leader election. */
     public Election election(String name) {
-        return new Election(context, name, 0);
+        return new Election(context, named("election", name), 0);
+    }
+
+    /** Returns a run-once task. The name must not contain a slash. */
+    public Once once(String name) {
+        return new Once(context, name);
     }
 
     /** Returns a job queue. */

@@ -1,7 +1,7 @@
 package baton;
 
 /** The request conflicts with the stored state, such as a semaphore's limit or a latch's count. */
-public final class ConflictException extends BatonException {
+public sealed class ConflictException extends BatonException permits ClusterResetException, CompactedException {
     private static final long serialVersionUID = 1L;
 
     ConflictException(String message) {

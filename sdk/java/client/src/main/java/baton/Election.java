@@ -1,13 +1,14 @@
 package baton;
 
 import java.time.Duration;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Consumer;
 
-/** A leader election. Candidates lead in FIFO order. */
+/** A leader election. Candidates lead in order of priority, and then in FIFO order. */
 public final class Election {
     private final Context context;
-    private final String name;
+    private final Json request;
     private final long maxHold;
 
     /**
@@ -19,34 +20,68 @@ public final class Election {
      */
     public record Leader(long token, String value, String label) {}
 
-    Election(Context context, String name, long maxHold) {
+    Election(Context context, Json request, long maxHold) {
         this.context = context;
-        this.name = name;
+        this.request = request;
         this.maxHold = maxHold;
     }
 
     /** Returns a view whose terms have a {@linkplain Acquirable#maxHold maximum hold time}. */
     public Election maxHold(Duration limit) {
-        return new Election(context, name, Acquirable.maxHoldNanos(limit));
+        return new Election(context, request, Acquirable.maxHoldNanos(limit));
+    }
+
+    /**
+     * Returns a view whose candidates have a priority, from 0 (elected first) to 65535. Candidates without one are
+     * elected before all others. A priority never preempts a leader.
+     */
+    public Election priority(int priority) {
+        if (priority < 0 || priority > 65535) {
+            throw new InvalidException("invalid priority " + priority + ": must be from 0 to 65535");
+        }
+        return new Election(context, request.copy().with("priority", priority), maxHold);
     }
 
     /** Returns a candidacy for one term, such as {@code campaign(address).acquire()}. */
     public Acquirable campaign(String value) {
-        return new Acquirable(context, Json.of("election", name).with("value", value), true, maxHold);
+        return new Acquirable(context, request.copy().with("value", value), true, maxHold);
     }
 
     /**
      * Campaigns in a background thread, and runs {@code lead} in each term. A loss interrupts {@code lead}, and the
-     * candidate campaigns again once it has returned. If {@code lead} ends without a loss, the candidate resigns and
-     * stops.
+     * candidate campaigns again once it has returned. If {@code lead} ends without a loss, a handover or {@link
+     * Candidate#resign}, the candidate resigns and stops.
      */
     public Candidate run(String value, Acquirable.Action<Exception> lead) {
-        return new Candidate(campaign(value), lead);
+        return new Candidate(campaign(value), Objects.requireNonNull(lead, "lead"), null);
+    }
+
+    /** Campaigns in a background thread, again after each term, until the candidate is closed. */
+    public Candidate candidate(String value) {
+        return candidate(value, leads -> {});
+    }
+
+    /**
+     * Like {@link #candidate(String)}, and passes true to {@code onChange} when a term begins and false when it ends.
+     * The listener runs in the candidate's thread, so it should return quickly. Its exception is logged.
+     */
+    public Candidate candidate(String value, Consumer<Boolean> onChange) {
+        return new Candidate(campaign(value), null, Objects.requireNonNull(onChange, "onChange"));
+    }
+
+    /** Returns the leader as the holder, and the other candidates as waiters. */
+    public LockStatus status() {
+        return campaign("").status();
+    }
+
+    /** Completes {@link Hold#whenReleaseRequested} for the leader. Returns 1, or 0 if there is no leader. */
+    public int askToRelease(String reason) {
+        return campaign("").askToRelease(reason);
     }
 
     /** Returns the current leader, if there is one. */
     public Optional<Leader> leader() {
-        return context.transport.read("/v1/line", Json.of("election", name)).list("places", Json.class).stream()
+        return context.transport.read("/v1/line", Hold.resourceOf(request)).list("places", Json.class).stream()
                 .filter(place -> place.flag("holds"))
                 .findFirst()
                 .map(Election::leaderOf);
@@ -57,7 +92,7 @@ public final class Election {
         return new Watch<>(
                 context,
                 "/v1/election/observe",
-                Json.of("election", name),
+                Hold.resourceOf(request),
                 message -> Optional.of(message).filter(m -> m.has("leader")).map(m -> leaderOf(m.object("leader"))),
                 listener);
     }

@@ -1,7 +1,7 @@
 package baton;
 
 import java.time.Duration;
-import java.util.Optional;
+import java.util.List;
 
 /**
  * A key with a lease of its own, which nothing renews. Its methods never affect a key that another client has created
@@ -10,48 +10,56 @@ import java.util.Optional;
 public final class ExpiringKey {
     private final Context context;
     private final String key;
-    private final String value;
+    private final byte[] value;
     private long lease;
     private long createRevision;
 
-    private ExpiringKey(Context context, String key, String value) {
+    ExpiringKey(Context context, String key, byte[] value) {
         this.context = context;
         this.key = key;
-        this.value = value;
-    }
-
-    static Optional<ExpiringKey> create(Context context, String key, String value, Duration ttl) {
-        return Optional.of(new ExpiringKey(context, key, value)).filter(created -> created.expireIn(ttl));
+        this.value = value.clone();
     }
 
     /** Makes the key expire {@code ttl} from now, which may be earlier than before. Returns false if it is gone. */
     public synchronized boolean expireIn(Duration ttl) {
+        long revision = put(ttl, List.of(isOurs()));
+        if (createRevision == 0) {
+            createRevision = revision;
+        }
+        return revision != 0;
+    }
+
+    /** Writes the key with a new lease, and returns the revision, or 0 if a condition does not hold. */
+    long put(Duration ttl, List<Json> conditions) {
+        Json put = Writes.key(key).with("value", value);
         // A lease cannot change its TTL, so the key moves to a new one. Sessions are the leases with a TTL in ms.
         Call open = Session.openCall(
                 Arguments.positiveMillis("ttl", ttl), context.settings.label(), Clock.after(context.settings.timeout));
         long newLease = context.transport.run(open).number("session");
-        Json put = Writes.key(key).with("value", Arguments.utf8(value)).with("lease", newLease);
+        Call call = context.transport
+                .newCall(
+                        "/v3/kv/txn",
+                        new Writes().put(put.with("lease", newLease)).onlyIf(conditions))
+                .write();
         Json response;
         try {
-            response =
-                    context.transport.write("/v3/kv/txn", new Writes().put(put).onlyIf(isOurs()));
+            response = context.transport.run(call);
         } catch (BatonException e) {
-            if (createRevision == 0) {
-                // The key may have been created, and the caller gets no handle to delete it with.
+            // An unconfirmed creation is undone, because the caller gets no handle. Undoing an overwrite would leave
+            // neither value.
+            if (!call.uncertain || createRevision == 0 && !conditions.isEmpty()) {
                 Session.revoke(context.transport, newLease);
             }
             throw e;
         }
         if (!response.flag("succeeded")) {
             Session.revoke(context.transport, newLease);
-            return false;
-        } else if (createRevision == 0) {
-            createRevision = response.object("header").number("revision");
-        } else {
+            return 0;
+        } else if (lease != 0) {
             Session.revoke(context.transport, lease);
         }
         lease = newLease;
-        return true;
+        return response.object("header").number("revision");
     }
 
     /** Deletes the key. Returns false if it was already gone. */

@@ -12,6 +12,9 @@ public abstract sealed class Grant permits Hold, Job {
     /** Guards the state of this class and its subclasses. */
     final Object monitor = new Object();
 
+    /** Whether a call of this client is ending the grant, or has ended it. The server reports that as a loss. */
+    volatile boolean surrendered;
+
     private final String description;
     private LostException loss;
     private CompletableFuture<LostException> whenLost;
@@ -42,14 +45,14 @@ public abstract sealed class Grant permits Hold, Job {
         LostException cause = loss();
         if (cause != null) {
             throw cause.about(this);
-        } else if (hasEnded()) {
+        } else if (hasEnded() || surrendered) {
             throw new LostException(LostException.Code.RELEASED, this + " has been released");
         }
     }
 
     /** Returns whether {@link #check} would succeed. */
     public final boolean isHeld() {
-        return loss() == null && !hasEnded();
+        return loss() == null && !hasEnded() && !surrendered;
     }
 
     /**
@@ -175,7 +178,17 @@ public abstract sealed class Grant permits Hold, Job {
         synchronized (monitor) {
             boolean first = !ended;
             ended = true;
+            monitor.notifyAll();
             return first;
+        }
+    }
+
+    /** Waits until this grant is lost or has ended. */
+    final void awaitEnd() throws InterruptedException {
+        synchronized (monitor) {
+            while (loss == null && !ended) {
+                monitor.wait();
+            }
         }
     }
 
@@ -213,6 +226,15 @@ public abstract sealed class Grant permits Hold, Job {
         synchronized (monitor) {
             working = Thread.currentThread();
             if (loss != null) {
+                interruptWork();
+            }
+        }
+    }
+
+    /** Interrupts the callback without a loss, unless it runs in the calling thread. */
+    final void interruptOtherThread() {
+        synchronized (monitor) {
+            if (working != Thread.currentThread()) {
                 interruptWork();
             }
         }

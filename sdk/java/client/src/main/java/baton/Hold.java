@@ -3,6 +3,7 @@ package baton;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
@@ -47,6 +48,9 @@ public final class Hold extends Grant implements AutoCloseable {
     private boolean exceedsLimit;
     private boolean streamed;
     private boolean overdue;
+    /** A loss that the stream has reported during a surrender. */
+    private LostException withheld;
+
     private volatile Future<?> limitTimer;
     private volatile Observation observation = Observation.NONE;
     private volatile String warning = "";
@@ -111,8 +115,10 @@ public final class Hold extends Grant implements AutoCloseable {
         if (cause != null) {
             // A stopping candidate dismisses its work without a loss of the scope.
             observation.end(scope.loss() == null ? Hook.Outcome.CANCELLED : Hook.Outcome.LOST, cause);
+        } else if (failure == null || surrendered) {
+            observation.end(Hook.Outcome.OK, null);
         } else {
-            observation.end(failure == null ? Hook.Outcome.OK : Hook.Outcome.ERROR, failure);
+            observation.end(Hook.Outcome.ERROR, failure);
         }
     }
 
@@ -132,6 +138,7 @@ public final class Hold extends Grant implements AutoCloseable {
     /** Releases the hold under work that may be hung. The scope remains, so that nested work keeps failing. */
     private void evict() {
         if (!hasEnded()) {
+            noteResignation();
             session.releaseLater(id());
             session.removeHold(id());
         }
@@ -153,7 +160,18 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** Returns a request that names the resource and the fencing token. */
     Json identify() {
-        return Json.of(kindOf(request), request.text(kindOf(request))).with("fencing_token", token());
+        return resourceOf(request).with("fencing_token", token());
+    }
+
+    /** Returns a request that names only the resource. */
+    static Json resourceOf(Json request) {
+        return Json.of(kindOf(request), request.text(kindOf(request)));
+    }
+
+    byte[] key() {
+        synchronized (monitor) {
+            return key;
+        }
     }
 
     @Override
@@ -251,6 +269,64 @@ public final class Hold extends Grant implements AutoCloseable {
         context.transport.write("/v1/proclaim", identify().with("value", value));
     }
 
+    /**
+     * Transfers the leadership to a waiter from {@link Election#status} that has a {@linkplain Election#priority
+     * priority}. Stop the leader's work first. Success releases the hold without a loss, and interrupts its callback if
+     * that runs in another thread.
+     *
+     * @throws ConflictException if there is no such candidate; the caller still leads
+     * @throws OutcomeUnknownException if the handover may have happened; the hold is lost
+     */
+    public void handOver(LockStatus.Participant successor) {
+        handOver(Json.of("session", successor.session()));
+    }
+
+    /** Like {@link #handOver(LockStatus.Participant)}, for the first candidate that has a priority and this value. */
+    public void handOver(String value) {
+        handOver(Json.of("value", Objects.requireNonNull(value, "value")));
+    }
+
+    private void handOver(Json successor) {
+        if (!request.has("election")) {
+            throw new InvalidException("cannot hand over " + this + ": only an election supports a handover");
+        }
+        surrender("/v1/hand-over", successor.with("election", request.text("election")));
+    }
+
+    /** Sends a write that ends the hold on the server. The hold stays valid only if that certainly had no effect. */
+    void surrender(String path, Json body) {
+        Call call = context.transport
+                .newCall(path, body.with("fencing_token", token()))
+                .write();
+        check();
+        synchronized (monitor) {
+            if (surrendered) {
+                throw new LostException(LostException.Code.RELEASED, this + " has been released");
+            }
+            surrendered = true;
+        }
+        try {
+            context.transport.run(call);
+        } catch (Throwable e) {
+            if (e instanceof LostException cause) {
+                lose(cause);
+            } else if (call.uncertain) {
+                lose(new LostException(LostException.Code.RELEASED, path + " may have ended the hold"));
+            }
+            LostException reported;
+            synchronized (monitor) {
+                surrendered = false;
+                reported = withheld;
+            }
+            if (reported != null) {
+                lose(reported);
+            }
+            throw e;
+        }
+        interruptOtherThread();
+        release(context.settings.timeout);
+    }
+
     /** Takes the hold away on the server, as an operator would, so that it is lost. Intended for tests. */
     public void forceRelease() {
         context.transport.write("/v1/release", identify());
@@ -272,11 +348,12 @@ public final class Hold extends Grant implements AutoCloseable {
     /** Ends the hold or the wait, and returns the cause if it had been lost. */
     LostException release(long timeout) {
         try {
+            noteResignation();
             if (!end()) {
                 return null;
             }
             LostException reported = session.release(id(), Clock.after(timeout));
-            if (reported != null) {
+            if (reported != null && !surrendered) {
                 recordLateLoss(reported);
             }
             discard();
@@ -286,6 +363,15 @@ public final class Hold extends Grant implements AutoCloseable {
             releaseFailed = true;
             finish();
             throw e;
+        }
+    }
+
+    /** Precedes the end of the hold, which lets a candidate campaign again. */
+    private void noteResignation() {
+        synchronized (monitor) {
+            if (request.has("election") && !hasEnded()) {
+                session.resigning.put(id, request.text("election"));
+            }
         }
     }
 
@@ -321,6 +407,12 @@ public final class Hold extends Grant implements AutoCloseable {
             LostException cause = LostException.from(status.object("lost"));
             if (cause.code() == LostException.Code.SESSION_EXPIRED) {
                 session.end(cause);
+            }
+            synchronized (monitor) {
+                if (surrendered) {
+                    withheld = cause;
+                    return;
+                }
             }
             lose(cause);
             return;

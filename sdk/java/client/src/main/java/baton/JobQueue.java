@@ -2,6 +2,7 @@ package baton;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.stream.Stream;
 
@@ -122,6 +123,53 @@ public final class JobQueue {
     /** Like {@link #revive(List)}, for the whole dead-letter queue. */
     public int reviveAll() {
         return revive(request().with("all", true));
+    }
+
+    /** Creates or replaces a schedule. A paused schedule stays paused. */
+    public ScheduleInfo setSchedule(String schedule, Schedule definition) {
+        return writeSchedule(schedule, definition.fields.copy());
+    }
+
+    /** Suspends a schedule. Ticks that pass meanwhile push no job. */
+    public ScheduleInfo pauseSchedule(String schedule) {
+        return writeSchedule(schedule, Json.of("paused", true));
+    }
+
+    /** Resumes a paused schedule. */
+    public ScheduleInfo resumeSchedule(String schedule) {
+        return writeSchedule(schedule, Json.of("paused", false));
+    }
+
+    /** Deletes a schedule, and returns whether it existed. Its jobs stay in the queue. */
+    public boolean deleteSchedule(String schedule) {
+        return context.transport
+                .write("/v1/schedule/delete", inQueue(Json.of("name", schedule)))
+                .flag("deleted");
+    }
+
+    /** Returns all schedules of the queue with their status. */
+    public List<ScheduleInfo> schedules() {
+        List<ScheduleInfo> found = new ArrayList<>();
+        String after = "";
+        do {
+            Json page = context.transport.read("/v1/schedule/list", inQueue(Json.of("after", after)));
+            page.list("schedules", Json.class).forEach(info -> found.add(ScheduleInfo.from(info)));
+            after = page.text("next");
+        } while (!after.isEmpty());
+        return found;
+    }
+
+    private ScheduleInfo writeSchedule(String schedule, Json fields) {
+        Json request = Json.of("schedule", inQueue(fields.with("name", schedule)));
+        return ScheduleInfo.from(context.transport.write("/v1/schedule/set", request));
+    }
+
+    /** To the schedule calls, an empty name means all queues, or the cron jobs of {@code batonctl run}. */
+    private Json inQueue(Json fields) {
+        if (name == null || name.isEmpty()) {
+            throw new InvalidException("the queue name must not be empty");
+        }
+        return fields.with("queue", name);
     }
 
     private int revive(Json request) {

@@ -6,6 +6,7 @@ import java.util.HexFormat;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.OptionalInt;
 import java.util.TreeMap;
 
 /** A JSON object in protobuf's mapping: absent fields have their default, and 64-bit integers may be strings. */
@@ -55,7 +56,14 @@ final class Json {
         }
     }
 
+    OptionalInt optionalInt(String name) {
+        return has(name) ? OptionalInt.of((int) number(name)) : OptionalInt.empty();
+    }
+
     byte[] bytes(String name) {
+        if (raw(name) instanceof byte[] bytes) {
+            return bytes;
+        }
         try {
             return Base64.getDecoder().decode(text(name));
         } catch (IllegalArgumentException e) {

@@ -4,7 +4,7 @@ import java.nio.charset.StandardCharsets;
 
 /** A key with its value. */
 public final class KeyValue {
-    private final Json stored;
+    final Json stored;
 
     KeyValue(Json stored) {
         this.stored = stored;

@@ -23,6 +23,8 @@ final class Session {
     final Claims claims = new Claims();
     /** Time between the deadline and the earliest expiry on the server. */
     final long stopMargin;
+    /** The elections in which a release is not confirmed yet, by hold ID. */
+    final Map<Long, String> resigning = new ConcurrentHashMap<>();
 
     private final long ttl;
     private final long renewalInterval;
@@ -270,8 +272,10 @@ final class Session {
     LostException release(long holdId, long until) {
         try {
             Json response = run(releaseCall(holdId, until));
+            resigning.remove(holdId);
             return response.has("lost") ? LostException.from(response.object("lost")) : null;
         } catch (LostException e) {
+            resigning.remove(holdId);
             return e;
         } catch (BatonException e) {
             releaseLater(holdId);
@@ -284,6 +288,7 @@ final class Session {
             threads.background(() -> {
                 try {
                     run(releaseCall(holdId, Clock.NEVER));
+                    resigning.remove(holdId);
                 } catch (BatonException e) {
                     report("cannot release a hold", e);
                     threads.schedule(ttl / 3, () -> releaseLater(holdId));

@@ -140,6 +140,14 @@ final class Task {
         thread.interrupt();
     }
 
+    boolean hasEnded() {
+        return !thread.isAlive();
+    }
+
+    boolean isCurrentThread() {
+        return thread == Thread.currentThread();
+    }
+
     void join() {
         Threads.join(thread, Clock.NEVER);
     }

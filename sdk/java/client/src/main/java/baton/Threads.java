@@ -94,7 +94,7 @@ final class Threads {
         try {
             listener.run();
         } catch (Throwable e) {
-            LOG.log(System.Logger.Level.ERROR, "a state listener or a hook has failed", e);
+            LOG.log(System.Logger.Level.ERROR, "a listener or a hook has failed", e);
         }
     }
 

@@ -96,7 +96,10 @@ final class MockServer implements AutoCloseable {
                 for (int i = Integer.parseInt(headers.get("content-length")); i > 0; i--) {
                     body.append((char) in.read());
                 }
-                Request request = new Request(first.split("[ ?]")[1], headers, JsonParser.parse(body.toString()));
+                Request request = new Request(
+                        first.split("[ ?]")[1],
+                        headers,
+                        JsonParser.parse(body.toString().split("\n")[0]));
                 requests.add(request);
                 String response = script.apply(request);
                 if (response == null) {

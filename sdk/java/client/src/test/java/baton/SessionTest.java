@@ -73,6 +73,53 @@ class SessionTest {
     }
 
     @Test
+    void anOldServerDoesNotSupportPriorities() throws Exception {
+        String body = "{'code':3,'message':'unknown field \\'priority\\'','reason':'INVALID_ARGUMENT'}";
+        try (MockServer server = server(60_000, "acquire", () -> response(400, body));
+                Client client = clientOf(server).build()) {
+            assertThrows(
+                    UnsupportedException.class, client.election("e").priority(1).campaign("")::acquire);
+        }
+    }
+
+    @Test
+    void aCampaignWithAPriorityWaitsForAnUnconfirmedRelease() throws Exception {
+        try (MockServer server = server(60_000, "release", () -> error("INTERNAL"));
+                Client client = clientOf(server).timeout(Duration.ofMillis(500)).build()) {
+            Acquirable candidacy = client.election("e").priority(1).campaign("");
+            candidacy.acquire().close();
+            assertThrows(UnavailableException.class, candidacy::acquire);
+            assertEquals(List.of(1L), ids(server, "acquire"));
+        }
+    }
+
+    @Test
+    void aSurrenderWithholdsAStreamedLoss() throws Exception {
+        CompletableFuture<Hold> term = new CompletableFuture<>();
+        AtomicBoolean heldMeanwhile = new AtomicBoolean(true);
+        try (MockServer server = server(60_000, "surrender", () -> {
+                    heldMeanwhile.set(term.join().isHeld());
+                    term.join().merge(Json.of("state", "LOST"), true);
+                    return response(200, "{}");
+                });
+                Client client = clientOf(server).build()) {
+            term.complete(client.election("e").campaign("").acquire());
+            term.join().surrender("/v1/session/surrender", new Json());
+            assertTrue(!heldMeanwhile.get() && term.join().knownLoss() == null);
+        }
+    }
+
+    @Test
+    void aSurrenderWithAnUnknownOutcomeIsALoss() throws Exception {
+        try (MockServer server = server(60_000, "surrender", () -> error("INTERNAL"));
+                Client client = clientOf(server).build()) {
+            Hold term = client.election("e").campaign("").acquire();
+            assertThrows(OutcomeUnknownException.class, () -> term.surrender("/v1/session/surrender", new Json()));
+            assertThrows(LostException.class, term::close);
+        }
+    }
+
+    @Test
     void theStopMarginShortensTheSafeTime() throws Exception {
         Duration half = Duration.ofSeconds(30);
         try (MockServer server = server(60_000, "acquire", () -> HELD);

@@ -4,20 +4,25 @@ import static baton.tests.Support.await;
 import static baton.tests.Support.queueLength;
 import static baton.tests.Support.sleepUntilInterrupted;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import baton.Candidate;
 import baton.Client;
+import baton.ConflictException;
 import baton.Election;
 import baton.Hold;
+import baton.LockStatus;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
 import java.io.IOException;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
@@ -41,6 +46,61 @@ class ElectionTest {
             assertEquals(Optional.of(new Election.Leader(term.token(), "b", client.label())), election.leader());
         }
         assertEquals("none", seen.take());
+    }
+
+    @Test
+    void aCandidateReportsEachChangeAndCampaignsAgainAfterResigning(Client client) throws Exception {
+        BlockingQueue<Boolean> changes = new LinkedBlockingQueue<>();
+        try (Candidate candidate = client.election("resigning").candidate("a", changes::add)) {
+            Hold first = candidate.awaitLeadership();
+            assertTrue(changes.take());
+            candidate.resign();
+            assertFalse(changes.remove());
+            assertTrue(candidate.awaitLeadership().token() > first.token());
+            assertTrue(changes.take());
+        }
+        assertEquals(List.of(false), List.copyOf(changes));
+    }
+
+    @Test
+    void theLowestPriorityNumberIsElectedWithItsFinalToken(Client client, Client late, Client preferred)
+            throws Exception {
+        Election election = client.election("priorities");
+        Hold first = election.campaign("").acquire();
+        late.election("priorities").priority(2).candidate("late");
+        await(() -> election.status().waiters().size() == 1);
+        Candidate candidate = preferred.election("priorities").priority(0).candidate("preferred");
+        await(() -> election.status().waiters().size() == 2);
+        assertEquals(OptionalInt.of(0), election.status().waiters().get(0).priority());
+        first.close();
+        Hold term = candidate.awaitLeadership();
+        assertEquals(election.leader().orElseThrow().token(), term.token());
+        term.put("fenced", "x");
+    }
+
+    @Test
+    void aHandoverIsNotALossAndTheCandidateCampaignsAgain(Client client, Client other) throws Exception {
+        Election election = client.election("handover").priority(1);
+        Candidate first = election.run("a", term -> sleepUntilInterrupted());
+        Hold term = first.awaitLeadership();
+        Candidate second = other.election("handover").priority(1).candidate("b");
+        await(() -> election.status().waiters().size() == 1);
+        term.handOver("b");
+        assertFalse(first.isLeader());
+        await(() -> election.status().waiters().size() == 1);
+        LockStatus.Participant successor = election.status().waiters().get(0);
+        second.awaitLeadership().handOver(successor);
+        first.awaitLeadership();
+        assertFalse(term.whenLost().isDone());
+        await(() -> election.status().waiters().size() == 1);
+    }
+
+    @Test
+    void aRefusedHandoverKeepsTheLeadership(Client client) throws Exception {
+        try (Hold term = client.election("refused").campaign("a").acquire()) {
+            assertThrows(ConflictException.class, () -> term.handOver("absent"));
+            term.check();
+        }
     }
 
     @Test

@@ -21,6 +21,7 @@ import baton.DistributedSemaphore;
 import baton.Hold;
 import baton.InvalidException;
 import baton.KeyValue;
+import baton.LockStatus;
 import baton.LostException;
 import baton.Writes;
 import baton.junit.BatonExtension;
@@ -29,6 +30,7 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -59,6 +61,27 @@ class LockTest {
         for (FutureTask<Void> task :
                 Stream.generate(() -> inThread(contender)).limit(12).toList()) {
             task.get();
+        }
+    }
+
+    @Test
+    void theStatusListsHoldersAndWaiters(Client client, Client other) throws Exception {
+        Hold held = client.semaphore("inspected", 3).permits(2).acquire();
+        Support.inThread(other.semaphore("inspected", 3).permits(3)::acquire);
+        Support.await(() -> !other.semaphore("inspected", 3).status().waiters().isEmpty());
+        LockStatus status = other.semaphore("inspected", 3).status();
+        assertEquals(
+                List.of(held.token()),
+                status.holders().stream().map(LockStatus.Participant::token).toList());
+        assertEquals(3, status.waiters().get(0).permits());
+        assertEquals(OptionalInt.of(3), status.limit());
+    }
+
+    @Test
+    void askingToReleaseSignalsTheHolder(Client client, Client other) throws Exception {
+        try (Hold held = client.lock("wanted").acquire()) {
+            assertEquals(1, other.lock("wanted").askToRelease("deploy"));
+            assertEquals("deploy", held.whenReleaseRequested().get());
         }
     }
 

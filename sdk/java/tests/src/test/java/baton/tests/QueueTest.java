@@ -20,11 +20,14 @@ import baton.LostException;
 import baton.NewJob;
 import baton.QueueFullException;
 import baton.QueuePolicy;
+import baton.Schedule;
+import baton.ScheduleInfo;
 import baton.Worker;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
 import java.io.IOException;
 import java.time.Duration;
+import java.time.ZoneOffset;
 import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
@@ -54,6 +57,25 @@ class QueueTest {
         worker.close();
         assertEquals(2, client.kv().list("results/").size());
         await(() -> queue.stats().equals(EMPTY));
+    }
+
+    @Test
+    void aScheduleKeepsItsSettingsWhileItIsPaused(Client client) {
+        JobQueue queue = client.queue("scheduled");
+        Schedule nightly = Schedule.cron("0 3 * * *")
+                .payload("report")
+                .timeZone(ZoneOffset.UTC)
+                .priority(0)
+                .missed(Schedule.Missed.LAST)
+                .overlap(Schedule.Overlap.FORBID);
+        queue.setSchedule("nightly", nightly);
+        assertTrue(queue.pauseSchedule("nightly").paused());
+        ScheduleInfo info = queue.schedules().get(0);
+        assertEquals(
+                List.of("report", 0, Schedule.Missed.LAST, Schedule.Overlap.FORBID),
+                List.of(info.text(), info.priority().orElseThrow(), info.missed(), info.overlap()));
+        assertTrue(queue.resumeSchedule("nightly").nextRun().isPresent());
+        assertTrue(queue.deleteSchedule("nightly"));
     }
 
     @Test

@@ -1,0 +1,96 @@
+package baton;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Instant;
+import java.util.Optional;
+import java.util.OptionalInt;
+
+/**
+ * A stored {@link Schedule} and its status.
+ *
+ * @param name name of the schedule
+ * @param cron the crontab expression
+ * @param bytes payload of the jobs
+ * @param timeZone IANA name of the time zone, or "" for UTC
+ * @param priority priority of the jobs, if it is set
+ * @param missed policy for missed ticks
+ * @param overlap policy for overlapping jobs
+ * @param paused whether the schedule is paused
+ * @param nextRun time of the next tick, unless the schedule is paused or has none
+ * @param lastRun the latest run
+ * @param lastSuccess time of the latest tick whose job succeeded
+ * @param failures number of failed runs since the last success
+ * @param problem reason that the schedule cannot run at present, or ""
+ */
+public record ScheduleInfo(
+        String name,
+        String cron,
+        byte[] bytes,
+        String timeZone,
+        OptionalInt priority,
+        Schedule.Missed missed,
+        Schedule.Overlap overlap,
+        boolean paused,
+        Optional<Instant> nextRun,
+        Optional<Run> lastRun,
+        Optional<Instant> lastSuccess,
+        int failures,
+        String problem) {
+    /**
+     * The run of one tick.
+     *
+     * @param scheduled time of the tick
+     * @param jobId ID of the job, or "" if the tick pushed none
+     * @param result the outcome so far
+     * @param detail explanation of the result, such as the last error
+     */
+    public record Run(Instant scheduled, String jobId, Result result, String detail) {}
+
+    /** The outcome of a run. */
+    public enum Result {
+        /** The outcome was not recorded, or this client does not know it. */
+        UNKNOWN,
+        /** The job is waiting for an attempt. */
+        QUEUED,
+        /** A worker has claimed the job. */
+        RUNNING,
+        /** The job was acknowledged. */
+        SUCCEEDED,
+        /** The job was dead-lettered. */
+        FAILED,
+        /** The tick pushed no job. */
+        SKIPPED,
+        /** The job was deleted. */
+        CANCELLED
+    }
+
+    /** Returns the payload, decoded as UTF-8. */
+    public String text() {
+        return new String(bytes, StandardCharsets.UTF_8);
+    }
+
+    static ScheduleInfo from(Json info) {
+        Json schedule = info.object("schedule");
+        Json run = info.object("last_run");
+        return new ScheduleInfo(
+                schedule.text("name"),
+                schedule.text("cron"),
+                Job.payload(schedule),
+                schedule.text("time_zone"),
+                schedule.optionalInt("priority"),
+                schedule.choice("missed", Schedule.Missed.SKIP),
+                schedule.choice("overlap", Schedule.Overlap.ALLOW),
+                schedule.flag("paused"),
+                time(info, "next_run_ms"),
+                time(run, "scheduled_ms")
+                        .map(tick -> new Run(
+                                tick, run.text("job"), run.choice("result", Result.UNKNOWN), run.text("detail"))),
+                time(info, "last_success_ms"),
+                (int) info.number("failures"),
+                info.text("problem"));
+    }
+
+    private static Optional<Instant> time(Json message, String field) {
+        return Optional.of(message.number(field)).filter(millis -> millis != 0).map(Instant::ofEpochMilli);
+    }
+}
