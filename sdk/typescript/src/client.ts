@@ -6,6 +6,7 @@ import { BatonError, messageOf } from "./errors.js";
 import type { SessionState } from "./hooks.js";
 import { KeyValueStore } from "./kv.js";
 import { LockManager } from "./locks.js";
+import { Once } from "./once.js";
 import { Barrier, Counter, Latch, RateLimiter, type LatchOptions, type RateLimiterOptions } from "./primitives.js";
 import { Queue, type QueueOptions } from "./queue.js";
 import { Semaphore, type SemaphoreOptions } from "./semaphore.js";
@@ -94,6 +95,10 @@ export class Client implements AsyncDisposable {
 
   election(name: string): Election {
     return new Election(this.#core, name);
+  }
+
+  once(name: string): Once {
+    return new Once(this.#core, name);
   }
 
   /** Returns a queue whose payloads are JSON values, unless `encoding` says otherwise. `T` is not checked at run time. */

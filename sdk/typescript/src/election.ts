@@ -1,8 +1,10 @@
 import { isAborted, onAbort, sleep } from "./async.js";
+import { Candidate, type Campaign, type CandidateOptions } from "./candidate.js";
 import type { Core, SignalOptions } from "./core.js";
 import { isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
-import { acquire, type Grant, type Resource } from "./grant.js";
+import { acquire, describe, type Grant, type Resource } from "./grant.js";
 import { acquireHold, Hold, HOLD_RULES, runUnder, type HoldOptions } from "./hold.js";
+import { askToRelease, status, type LockStatus, type Participant } from "./inspection.js";
 import { RETRY_PAUSE } from "./session.js";
 import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
@@ -13,12 +15,15 @@ import { int64, type Place } from "./wire.js";
 const OUTAGE_PAUSE = 200;
 
 /** Options of a campaign for one term. */
-export type CampaignOptions = HoldOptions;
+export interface CampaignOptions extends HoldOptions {
+  /** From 0 (elected first) to 65535. Candidates without a priority are elected before all others. */
+  priority?: number | undefined;
+}
 
 /** Options of a candidate that campaigns repeatedly. `signal` stops it, and `maxHold` limits each term. */
 export type RunOptions = Omit<CampaignOptions, "timeout">;
 
-const RUN_RULES = { signal: HOLD_RULES.signal, maxHold: HOLD_RULES.maxHold };
+const RUN_RULES = { signal: HOLD_RULES.signal, maxHold: HOLD_RULES.maxHold, priority: validate.priority };
 
 /** The leader of an election. */
 export interface Leader {
@@ -32,6 +37,29 @@ export interface Leader {
 
 /** One term as the leader. */
 export class Leadership extends Hold {
+  readonly #core: Core;
+  readonly #grant: Grant;
+
+  /** @internal */
+  constructor(core: Core, grant: Grant) {
+    super(core, grant);
+    this.#core = core;
+    this.#grant = grant;
+  }
+
+  /**
+   * Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value. Stop the leader's work first.
+   * Success releases the hold. After `Conflict`, the caller still leads, unless `check` throws. After `OutcomeUnknown`, the hold is lost.
+   */
+  async handOver(to: Participant | string): Promise<void> {
+    const isParticipant = validate.isObject(to) && typeof to.session === "bigint";
+    if (!isParticipant)
+      validate.rule("a candidate's value, or a waiter from status()", (value) => typeof value === "string")(to, "successor");
+    const successor = typeof to === "string" ? { value: to } : { session: to.session };
+    await this.#grant.surrender(this.#core, "/v1/hand-over", { election: this.name, ...successor });
+    await this.release();
+  }
+
   /** Gives up the leadership. Same as `release`. */
   resign(): Promise<void> {
     return this.release();
@@ -41,7 +69,7 @@ export class Leadership extends Hold {
 /** @inline */
 type Callback<T> = (leadership: Leadership) => T | PromiseLike<T>;
 
-/** A leader election. Candidates lead in FIFO order. */
+/** A leader election. Candidates lead in order of priority, and then in FIFO order. */
 export class Election {
   readonly name: string;
   readonly #core: Core;
@@ -63,7 +91,7 @@ export class Election {
     validate.text(value, "value");
     validate.options<CampaignOptions>(options, { ...HOLD_RULES, ...RUN_RULES });
     if (callback !== undefined) validate.callable(callback, "callback");
-    const grant = await acquireHold(this.#core, this.#resource(value), options, callback ? "nested" : "bare");
+    const grant = await acquireHold(this.#core, this.#resource(value, options), options, callback ? "nested" : "bare");
     const leadership = new Leadership(this.#core, grant);
     return callback ? runUnder(this.#core, grant, leadership, callback) : leadership;
   }
@@ -78,7 +106,26 @@ export class Election {
     validate.callable(callback, "callback");
     validate.options(options, RUN_RULES);
     this.#core.closing.throwIfAborted();
-    return this.#core.track(() => this.#run(value, callback, options));
+    return this.#core.track(() => this.#run(value, (leadership) => callback(leadership), options));
+  }
+
+  /** Starts a background candidate, which campaigns again after each loss, resignation and handover. */
+  candidate(value: string, options: CandidateOptions = {}): Candidate {
+    validate.text(value, "value");
+    validate.options(options, { ...RUN_RULES, onChange: validate.callable });
+    this.#core.closing.throwIfAborted();
+    const campaign: Campaign = (serve, stop) => this.#core.track(() => this.#run(value, serve, { ...options }, stop));
+    return new Candidate(this.#core, describe({ kind: "election", name: this.name }), campaign, options.onChange);
+  }
+
+  /** Returns the leader as the holder, and the other candidates in order of succession. */
+  status(): Promise<LockStatus> {
+    return status(this.#core, "election", this.name);
+  }
+
+  /** Aborts `releaseRequested` for the leader. Returns 1, or 0 if there is no leader. */
+  askToRelease(reason = ""): Promise<number> {
+    return askToRelease(this.#core, "election", this.name, reason);
   }
 
   /** Returns the current leader, or null if there is none. */
@@ -97,13 +144,19 @@ export class Election {
     }).view(options, leaders);
   }
 
-  #resource(value: string): Resource {
-    return { kind: "election", name: this.name, fields: { value } };
+  #resource(value: string, { priority }: RunOptions): Resource {
+    return { kind: "election", name: this.name, fields: { value, priority } };
   }
 
-  async #run<T>(value: string, callback: Callback<T>, options: RunOptions): Promise<T | undefined> {
+  /** With `until`, campaigns again even after a term that ended normally. */
+  async #run<T>(
+    value: string,
+    lead: (leadership: Leadership, grant: Grant) => T | PromiseLike<T>,
+    options: RunOptions,
+    until?: AbortSignal,
+  ): Promise<T | undefined> {
     const { maxHold } = options;
-    const stopSignals = [options.signal, this.#core.closing];
+    const stopSignals = [options.signal, this.#core.closing, until];
     const outer = enclosing();
     const signals = [...stopSignals, ...Tenure.lossSignals(outer)];
     const warn = (problem: string, error: unknown): void =>
@@ -111,7 +164,12 @@ export class Election {
     while (!isAborted(signals)) {
       let grant: Grant;
       try {
-        grant = await acquire(this.#core, this.#resource(value), { timeout: Infinity, signals, outlastsOutage: true, maxHold });
+        grant = await acquire(this.#core, this.#resource(value, options), {
+          timeout: Infinity,
+          signals,
+          outlastsOutage: true,
+          maxHold,
+        });
       } catch (error) {
         if (isAborted(signals)) break;
         if (isPermanent(error)) throw error;
@@ -122,7 +180,8 @@ export class Election {
       const stopping = new Lost("RELEASED", "the candidate is stopping");
       const unsubscribe = onAbort(stopSignals, () => grant.dismiss(stopping));
       try {
-        return await runUnder(this.#core, grant, new Leadership(this.#core, grant), callback);
+        const result = await runUnder(this.#core, grant, new Leadership(this.#core, grant), (term) => lead(term, grant));
+        if (!until) return result;
       } catch (error) {
         const isOutage = error instanceof Unavailable || error instanceof OutcomeUnknown;
         // Work that is told to stop fails in many ways, so any error after a loss is only logged.

@@ -92,6 +92,16 @@ export class Conflict extends BatonError {
   override readonly name = "Conflict";
 }
 
+/** Events that a watch has not delivered were compacted. Read the keys again, and start a new watch. */
+export class Compacted extends Conflict {
+  readonly code = "COMPACTED";
+}
+
+/** The cluster was reset or restored during a watch. Read the keys again, and start a new watch. */
+export class ClusterReset extends Conflict {
+  readonly code = "CLUSTER_RESET";
+}
+
 /** A quota or the store's size limit would be exceeded. */
 export class QuotaExceeded extends BatonError {
   override readonly name = "QuotaExceeded";
@@ -121,11 +131,13 @@ const CLASSES = new Map<string, typeof BatonError>([
   ["UNSUPPORTED", Unsupported],
 ]);
 
+const APPLIED_REASONS = ["ALREADY_APPLIED", "PARTLY_APPLIED"];
+
 /** Converts a server error that is not retried. */
 export function serverError(reason: string, message: string, isWrite: boolean): BatonError {
   if (reason === "SESSION_EXPIRED") return new Lost("SESSION_EXPIRED", message, { reason });
   if (reason === "NOT_HELD") return new Lost("RELEASED", message, { reason });
-  const hadEffect = reason === "ALREADY_APPLIED" || reason === "PARTLY_APPLIED";
+  const hadEffect = APPLIED_REASONS.includes(reason);
   const Class = CLASSES.get(reason) ?? (isWrite && !hadEffect ? OutcomeUnknown : BatonError);
   return new Class(message, { reason });
 }
@@ -133,6 +145,11 @@ export function serverError(reason: string, message: string, isWrite: boolean): 
 /** Whether `error` is a server error with this reason. */
 export function hasReason(error: unknown, reason: string): error is BatonError {
   return error instanceof BatonError && error.reason === reason;
+}
+
+/** Whether a write that failed with this response may have taken effect. */
+export function mayHaveApplied(error: unknown): boolean {
+  return error instanceof OutcomeUnknown || APPLIED_REASONS.some((reason) => hasReason(error, reason));
 }
 
 /** Whether repeating the call cannot succeed until the program or the cluster is reconfigured. */

@@ -14,7 +14,7 @@ import {
 } from "./async.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { Busy, Closed, Conflict, Deadlock, hasReason, Lost, Unavailable } from "./errors.js";
+import { Busy, Closed, Conflict, Deadlock, hasReason, Invalid, Lost, mayHaveApplied, Unavailable, Unsupported } from "./errors.js";
 import { observe, type Completion, type Operation, type Outcome } from "./hooks.js";
 import type { Session, TrackedHold } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -60,9 +60,13 @@ export class Grant extends Tenure implements TrackedHold {
   readonly decided = new Deferred<Error | undefined>();
   /** Called when an operator drains the registered instance. */
   onDrain: (() => void) | undefined;
+  /** Called when the release begins. */
+  onRelease: (() => void) | undefined;
   /** Set if the hold's callback has thrown. */
   failure: { error: unknown } | undefined;
   #lost: Lost | undefined;
+  /** Set while a call of this client is ending the hold, and once it has. The server reports that as a loss, which is withheld. */
+  #surrender: { withheld?: Lost } | undefined;
   #complete: Completion | undefined;
   #cancelEviction: Cleanup | undefined;
   #delivery: Promise<Lost | undefined> | undefined;
@@ -92,7 +96,9 @@ export class Grant extends Tenure implements TrackedHold {
     if (status.state === "LOST") {
       const loss = toLost(status.lost);
       if (loss.code === "SESSION_EXPIRED") this.session.end(loss);
-      return this.lose(loss);
+      if (this.#surrender) this.#surrender.withheld = loss;
+      else this.lose(loss);
+      return;
     }
     if (this.#lost) return;
     if (isStreamed && status.warning !== this.#warning) {
@@ -141,7 +147,7 @@ export class Grant extends Tenure implements TrackedHold {
 
   loss(): Lost | undefined {
     this.refresh();
-    return this.#lost ?? (this.#released && new Lost("RELEASED", `${this.description} was released`));
+    return this.#lost ?? ((this.#released ?? this.#surrender) && new Lost("RELEASED", `${this.description} was released`));
   }
 
   check(): void {
@@ -155,7 +161,9 @@ export class Grant extends Tenure implements TrackedHold {
     this.end();
     this.#letExit?.();
     this.#cancelEviction?.();
-    return (this.#released = this.#deliver(timeout, latest).then((reported) => {
+    this.onRelease?.();
+    return (this.#released = this.#deliver(timeout, latest).then((lost) => {
+      const reported = this.#surrender ? undefined : lost;
       if (this.#lost) this.#complete?.("cancelled", this.#lost);
       else if (reported) this.#complete?.("lost", reported);
       else this.#complete?.(this.failure ? "error" : "ok", this.failure?.error);
@@ -163,8 +171,25 @@ export class Grant extends Tenure implements TrackedHold {
     }));
   }
 
+  /** Sends a write that ends the hold on the server. After a failure, the hold stays valid only if the write certainly had no effect. */
+  async surrender({ transport }: Core, path: string, body: object): Promise<void> {
+    this.check();
+    const surrender: { withheld?: Lost; isInDoubt?: boolean } = (this.#surrender = {});
+    try {
+      await transport.write(path, { ...body, fencing_token: this.token }, { onDoubt: () => (surrender.isInDoubt = true) });
+    } catch (cause) {
+      this.#surrender = undefined;
+      if (cause instanceof Lost) this.lose(cause);
+      else if (surrender.isInDoubt || mayHaveApplied(cause))
+        this.lose(new Lost("RELEASED", `${path} may have released ${this.description}`, { cause }));
+      else if (surrender.withheld) this.lose(surrender.withheld);
+      throw cause;
+    }
+  }
+
   #deliver(timeout: number, latest: number): Promise<Lost | undefined> {
-    return (this.#delivery ??= this.session.releaseHold(this.id, timeout, latest));
+    const { kind, name } = this.resource;
+    return (this.#delivery ??= this.session.releaseHold(this.id, timeout, latest, kind === "election" ? name : undefined));
   }
 
   /** The work may be hung, so the release does not wait for it. The tenure does not end, so nested work keeps failing. */
@@ -294,7 +319,13 @@ async function join(core: Core, resource: Resource, request: Request, deadline: 
     const attempts = { count: 0 };
     try {
       const onSend = (): number => attempts.count++;
-      const options = { timeout: deadline - now(), latest, signals: [...request.signals, session.ended], onSend };
+      const signals = [...request.signals, session.ended];
+      if (resource.fields.priority !== undefined) {
+        // The server refuses a candidate with a priority until the session's previous candidacy has been released.
+        const outcome = await foreground(race(session.resignations(resource.name), signals, deadline - now()));
+        if (outcome === TIMED_OUT) throw core.transport.unavailable(ACQUIRE_PATH);
+      }
+      const options = { timeout: deadline - now(), latest, signals, onSend };
       grant.update(await core.transport.call<HoldStatus>(ACQUIRE_PATH, body, options), false);
       return grant;
     } catch (error) {
@@ -311,6 +342,9 @@ async function join(core: Core, resource: Resource, request: Request, deadline: 
       else await grant.release(error instanceof Unavailable ? 0 : EXCHANGE_TIMEOUT_MIN);
       // The timeout can elapse while the request waits behind other calls of this client.
       if (error instanceof Unavailable && now() >= latest && core.transport.isServing()) throw busy(resource, request);
+      if (error instanceof Invalid && error.message.includes('unknown field "priority"')) {
+        throw new Unsupported("the server does not support priorities; upgrade batond", { reason: "UNSUPPORTED" });
+      }
       if (error instanceof Deadlock && request.timeout === 0) throw busy(resource, request);
       if (!(error instanceof Lost) || session.isAlive()) throw error;
     }

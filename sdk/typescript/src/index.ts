@@ -1,5 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
+export type { Candidate, CandidateOptions } from "./candidate.js";
 export { Client, type Capabilities, type Health } from "./client.js";
 export type { Config, ConfigSnapshot, LiveConfig, LoadOptions } from "./config.js";
 export type { SignalOptions, WaitOptions } from "./core.js";
@@ -18,6 +19,8 @@ export {
   BatonError,
   Busy,
   Closed,
+  ClusterReset,
+  Compacted,
   Conflict,
   Deadlock,
   Denied,
@@ -35,12 +38,15 @@ export {
 } from "./errors.js";
 export type { Hold, HoldOptions, Write } from "./hold.js";
 export type { Completion, Hook, Operation, Outcome, SessionState } from "./hooks.js";
+export type { LockStatus, Participant } from "./inspection.js";
 export { JobFailed, type Encoding, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
-export type { KeyValue, KeyValueStore, Value } from "./kv.js";
+export type { KeyValue, KeyValueStore, PutOptions, Value, WatchOptions } from "./kv.js";
 export type { LockOptions, Lock, LockInfo, LockManager, LockMode, LockSnapshot } from "./locks.js";
 export type { Membership } from "./membership.js";
+export type { Once, OnceResult, OnceTask } from "./once.js";
 export type { Barrier, Counter, Latch, LatchOptions, RateLimiter, RateLimiterOptions, RateOptions } from "./primitives.js";
 export type { NewJob, Pushed, PushOptions, Queue, QueueOptions, QueuePolicy, QueuePolicyChanges, QueueStats } from "./queue.js";
+export type { Missed, Overlap, Schedule, ScheduleOptions, ScheduleRun } from "./schedule.js";
 export type { PermitOptions, Semaphore, SemaphoreOptions } from "./semaphore.js";
 export type { ClientOptions, Logger } from "./settings.js";
 export type { Shard } from "./shard.js";
@@ -49,4 +55,5 @@ export type { ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardOwners, 
 export type { ShardHandler, ShardWorkerOptions } from "./shard-worker.js";
 export { detached } from "./tenure.js";
 export type { View } from "./view.js";
+export type { KeyEvent } from "./watch.js";
 export type { Handler, Worker, WorkerOptions } from "./worker.js";

@@ -17,6 +17,17 @@ export function encodePayload(payload: unknown, encoding: Encoding): wire.Conten
   return wire.toContent(payload as Value);
 }
 
+/** @internal */
+export function decodePayload(bytes: Uint8Array, encoding: Encoding, owner: string): unknown {
+  if (encoding === "bytes") return bytes;
+  try {
+    const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    return encoding === "json" ? JSON.parse(text) : text;
+  } catch (cause) {
+    throw new Invalid(`the payload of ${owner} does not have the encoding "${encoding}": ${messageOf(cause)}`, { cause });
+  }
+}
+
 function toJson(payload: unknown): string {
   try {
     if (payload instanceof Uint8Array) throw new Error('use the encoding "bytes" for binary data');
@@ -53,26 +64,14 @@ export class JobInfo<T> {
     this.lastError = job.last_error ?? "";
     this.group = job.group ?? "";
     this.key = job.key ?? "";
-    this.enqueuedAt = job.enqueued_ms ? new Date(Number(job.enqueued_ms)) : undefined;
-    this.bytes = job.data === undefined ? Buffer.from(job.text ?? "") : Buffer.from(job.data, "base64");
+    this.enqueuedAt = wire.toDate(job.enqueued_ms);
+    this.bytes = wire.fromContent(job);
     this.#encoding = encoding;
   }
 
   /** The decoded payload. Throws `Invalid` if it does not match the queue's encoding. */
   get payload(): T {
-    return (this.#decoded ??= { payload: this.#decode() as T }).payload;
-  }
-
-  #decode(): unknown {
-    if (this.#encoding === "bytes") return this.bytes;
-    try {
-      const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(this.bytes);
-      return this.#encoding === "json" ? JSON.parse(text) : text;
-    } catch (cause) {
-      throw new Invalid(`the payload of job ${this.id} does not have the encoding "${this.#encoding}": ${messageOf(cause)}`, {
-        cause,
-      });
-    }
+    return (this.#decoded ??= { payload: decodePayload(this.bytes, this.#encoding, `job ${this.id}`) as T }).payload;
   }
 }
 

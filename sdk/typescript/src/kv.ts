@@ -1,10 +1,15 @@
 // Basic key operations, through etcd's JSON API.
 
-import type { Core } from "./core.js";
+import type { Core, SignalOptions } from "./core.js";
+import { mayHaveApplied } from "./errors.js";
+import { OPEN_PATH } from "./session.js";
+import { ATTEMPT_TIMEOUT } from "./transport.js";
 import * as validate from "./validate.js";
-import { base64, int64 } from "./wire.js";
+import { KeyWatch, type KeyEvent, type KeyRange } from "./watch.js";
+import { base64, int64, toKeyValue, type Kv } from "./wire.js";
 
 const PAGE_SIZE = 500;
+const ABSENT = { target: "CREATE", create_revision: 0n };
 
 /** A string is stored as UTF-8. */
 export type Value = string | Uint8Array;
@@ -19,10 +24,24 @@ export interface KeyValue {
   readonly revision: bigint;
 }
 
+export interface PutOptions {
+  /** Time in milliseconds after which the key expires, whether or not the client lives. Default: never. */
+  ttl?: number | undefined;
+}
+
+export interface WatchOptions extends SignalOptions {
+  /** Watches all keys that start with the given key. */
+  prefix?: boolean | undefined;
+  /** First revision to report. Default: the next one. */
+  fromRevision?: bigint | undefined;
+}
+
+const PUT_RULES = { ttl: validate.millis(1) };
+
 /** @internal */
 export interface Response {
-  header?: { revision?: string };
-  kvs?: { key?: string; value?: string; mod_revision?: string }[];
+  header?: { revision?: string; cluster_id?: string };
+  kvs?: Kv[];
   more?: boolean;
   deleted?: string;
   succeeded?: boolean;
@@ -38,6 +57,14 @@ export function keyField(key: string): { key: string } {
 export function putFields(key: string, value: Value): { key: string; value: string } {
   validate.content(value, "value");
   return { ...keyField(key), value: base64(value) };
+}
+
+/** @internal */
+export function prefixRange(prefix: string): KeyRange {
+  validate.text(prefix, "prefix");
+  return prefix === ""
+    ? { key: base64("\0"), range_end: base64("\0") }
+    : { key: base64(prefix), range_end: base64(successor(prefix)) };
 }
 
 /** The key-value store. Reads are linearizable, and each write takes effect once. */
@@ -56,9 +83,18 @@ export class KeyValueStore {
   }
 
   /** Sets a key, and returns the revision of the write. */
-  async put(key: string, value: Value): Promise<bigint> {
-    const { header } = await this.#core.transport.write<Response>("/v3/kv/put", putFields(key, value));
-    return int64(header?.revision);
+  async put(key: string, value: Value, options: PutOptions = {}): Promise<bigint> {
+    validate.options(options, PUT_RULES);
+    return int64((await this.#put(putFields(key, value), options.ttl)).header?.revision);
+  }
+
+  /** Creates a key, or returns false if it exists. */
+  async putIfAbsent(key: string, value: Value, options: PutOptions = {}): Promise<boolean> {
+    validate.options(options, PUT_RULES);
+    const fields = putFields(key, value);
+    // The read spares the usual loser of a race three writes.
+    if (options.ttl !== undefined && (await this.get(key))) return false;
+    return (await this.#put(fields, options.ttl, ABSENT)).succeeded ?? false;
   }
 
   /** Deletes a key, and returns whether it existed. */
@@ -70,25 +106,63 @@ export class KeyValueStore {
   /** Sets a key if it has the value `expected`, or if it is absent and `expected` is null. Returns whether it did. */
   async compareAndSwap(key: string, expected: Value | null, value: Value): Promise<boolean> {
     validate.nullable(validate.content)(expected, "expected value");
-    const compare = expected === null ? { target: "CREATE", create_revision: 0n } : { target: "VALUE", value: base64(expected) };
-    const body = { compare: [{ ...keyField(key), ...compare }], success: [{ request_put: putFields(key, value) }] };
-    return (await this.#core.transport.write<Response>("/v3/kv/txn", body)).succeeded ?? false;
+    const compare = expected === null ? ABSENT : { target: "VALUE", value: base64(expected) };
+    return (await this.#put(putFields(key, value), undefined, compare)).succeeded ?? false;
   }
 
   /** Yields the keys under a prefix in order. All pages are read at one revision. */
   async *list(prefix: string): AsyncGenerator<KeyValue, void> {
-    validate.text(prefix, "prefix");
-    const nul = Buffer.of(0);
-    const range_end = base64(prefix === "" ? nul : successor(prefix));
-    let key = base64(prefix === "" ? nul : prefix);
+    const range = prefixRange(prefix);
     let revision: string | undefined;
     for (;;) {
-      const page = await this.#core.transport.call<Response>("/v3/kv/range", { key, range_end, revision, limit: PAGE_SIZE });
+      const page = await this.#core.transport.call<Response>("/v3/kv/range", { ...range, revision, limit: PAGE_SIZE });
       revision ??= page.header?.revision;
       yield* page.kvs?.map(toKeyValue) ?? [];
       const last = page.kvs?.at(-1)?.key;
       if (!page.more || last === undefined) return;
-      key = base64(Buffer.concat([Buffer.from(last, "base64"), nul]));
+      range.key = base64(Buffer.concat([Buffer.from(last, "base64"), Buffer.of(0)]));
+    }
+  }
+
+  /**
+   * Starts a watch. The result yields every later put and delete once and in order, until the client is closed. It outlives any outage,
+   * and throws `Compacted` or `ClusterReset` if it cannot continue without a gap.
+   */
+  async watch(key: string, options: WatchOptions = {}): Promise<AsyncGenerator<KeyEvent, void>> {
+    const fromRevision = validate.rule(
+      "a positive 64-bit bigint",
+      (value) => typeof value === "bigint" && value > 0n && value < 2n ** 63n,
+    );
+    validate.options(options, { signal: validate.signal, prefix: validate.flag, fromRevision });
+    return new KeyWatch(this.#core.transport, options.prefix ? prefixRange(key) : keyField(key), options.signal).start(
+      options.fromRevision,
+    );
+  }
+
+  /** Sets a key, if any `compare` succeeds. With a TTL, the key gets a lease of its own. */
+  async #put(fields: { key: string }, ttl: number | undefined, compare?: object): Promise<Response> {
+    const { transport, settings } = this.#core;
+    // Sessions are the leases with a TTL in milliseconds. Nothing renews this one.
+    const lease = ttl && (await transport.call<{ session?: string }>(OPEN_PATH, { ttl_ms: ttl, label: settings.label })).session;
+    const put = { ...fields, lease };
+    let isUsed = false;
+    try {
+      if (compare) {
+        const body = { compare: [{ key: fields.key, ...compare }], success: [{ request_put: put }] };
+        const response = await transport.write<Response>("/v3/kv/txn", body);
+        isUsed = response.succeeded ?? false;
+        return response;
+      }
+      // If an overwrite has taken effect unconfirmed, revoking its lease would leave neither value.
+      const response = await transport.write<Response>("/v3/kv/put", put, { onDoubt: () => (isUsed = true) });
+      isUsed = true;
+      return response;
+    } catch (error) {
+      isUsed ||= !compare && mayHaveApplied(error);
+      throw error;
+    } finally {
+      if (lease && !isUsed)
+        await transport.call("/v1/session/close", { session: lease }, { timeout: ATTEMPT_TIMEOUT }).catch(() => undefined);
     }
   }
 }
@@ -96,10 +170,4 @@ export class KeyValueStore {
 /** Returns the first key after those with this prefix. UTF-8 never contains 0xff, so the last byte cannot overflow. */
 function successor(prefix: string): Uint8Array {
   return Buffer.from(prefix).map((byte, index, all) => (index === all.length - 1 ? byte + 1 : byte));
-}
-
-function toKeyValue(kv: NonNullable<Response["kvs"]>[number]): KeyValue {
-  const bytes = Buffer.from(kv.value ?? "", "base64");
-  const key = Buffer.from(kv.key ?? "", "base64").toString();
-  return { key, value: bytes.toString(), bytes, revision: int64(kv.mod_revision) };
 }

@@ -1,12 +1,11 @@
 // Locks, in the form of the Web Locks API.
 
-import { race } from "./async.js";
 import type { Core } from "./core.js";
 import { Busy } from "./errors.js";
-import { describe, type Grant, type Resource } from "./grant.js";
+import type { Grant, Resource } from "./grant.js";
 import { acquireHold, Hold, HOLD_RULES, runUnder, type Form, type HoldOptions } from "./hold.js";
+import { askToRelease, status, type LockStatus, type Participant } from "./inspection.js";
 import * as validate from "./validate.js";
-import { int64, type Place } from "./wire.js";
 
 export type LockMode = "exclusive" | "shared";
 
@@ -94,19 +93,23 @@ export class LockManager {
 
   /** Lists the holders and waiters of one lock, including this client's earlier requests. */
   async query(name: string): Promise<LockSnapshot> {
+    const { holders, waiters } = await this.status(name);
+    const toInfo = ({ shared, session, token, label, value }: Participant): LockInfo => {
+      return { name, mode: shared ? "shared" : "exclusive", clientId: session.toString(), token, label, value };
+    };
+    return { held: holders.map(toInfo), pending: waiters.map(toInfo) };
+  }
+
+  /** Like `query`, in the form that semaphores and elections use. */
+  async status(name: string): Promise<LockStatus> {
     validate.nonEmpty(name, "lock name");
-    const joining = this.#core.joining.get(describe({ kind: "lock", name }));
-    if (joining) await race(joining, [], this.#core.settings.commandTimeout);
-    const { places = [] } = await this.#core.transport.call<{ places?: Place[] }>("/v1/line", { lock: name });
-    const toInfo = (place: Place): LockInfo => ({
-      name,
-      mode: place.read ? "shared" : "exclusive",
-      clientId: place.session ?? "0",
-      token: int64(place.fencing_token),
-      label: place.label ?? "",
-      value: place.value ?? "",
-    });
-    return { held: places.filter((p) => p.holds).map(toInfo), pending: places.filter((p) => !p.holds).map(toInfo) };
+    return status(this.#core, "lock", name);
+  }
+
+  /** Aborts `releaseRequested` for the holders of a lock, and returns how many were asked. */
+  async askToRelease(name: string, reason = ""): Promise<number> {
+    validate.nonEmpty(name, "lock name");
+    return askToRelease(this.#core, "lock", name, reason);
   }
 
   async #acquire(name: string, options: LockOptions, form: Form): Promise<Grant | null> {

@@ -2,6 +2,7 @@
 
 import type { Core } from "./core.js";
 import { encodePayload, JobInfo, type Encoding } from "./job.js";
+import { Schedule, type ScheduleMessage, type ScheduleOptions } from "./schedule.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 import { Worker, type Handler, type WorkerOptions } from "./worker.js";
@@ -65,7 +66,7 @@ export interface QueuePolicy {
 export type QueuePolicyChanges = { [Setting in keyof QueuePolicy]?: number | null | undefined };
 
 const DURATION = validate.millis(0, Number.MAX_SAFE_INTEGER);
-const PUSH_RULES = { priority: validate.integer(0, 65535), delay: DURATION, group: validate.text, key: validate.text };
+const PUSH_RULES = { priority: validate.priority, delay: DURATION, group: validate.text, key: validate.text };
 const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule }> = {
   attempts: { field: "attempts", rule: validate.integer(1) },
   backoff: { field: "backoff_ms", rule: DURATION },
@@ -166,6 +167,55 @@ export class Queue<T> {
     validate.listOf(validate.nonEmpty)(ids, "ids");
     if (ids.length === 0) return 0;
     return (await this.#write<{ cancelled?: number }>("cancel", { ids })).cancelled ?? 0;
+  }
+
+  /**
+   * Creates or replaces a schedule, which pushes a job with `payload` at each tick. `cron` may start with a field for the seconds.
+   * A paused schedule stays paused.
+   */
+  async setSchedule(name: string, cron: string, payload: T, options: ScheduleOptions = {}): Promise<Schedule<T>> {
+    validate.nonEmpty(cron, "cron");
+    validate.options(options, {
+      timeZone: validate.text,
+      priority: validate.priority,
+      missed: validate.oneOf("SKIP", "LAST", "ALL"),
+      overlap: validate.oneOf("ALLOW", "FORBID", "SERIALIZE"),
+    });
+    const { timeZone, ...fields } = options;
+    return this.#setSchedule(name, { cron, time_zone: timeZone, ...fields, ...encodePayload(payload, this.#encoding) });
+  }
+
+  /** Suspends a schedule. Ticks that pass meanwhile push no job. */
+  pauseSchedule(name: string): Promise<Schedule<T>> {
+    return this.#setSchedule(name, { paused: true });
+  }
+
+  resumeSchedule(name: string): Promise<Schedule<T>> {
+    return this.#setSchedule(name, { paused: false });
+  }
+
+  /** Deletes a schedule, and returns whether it existed. Its jobs stay in the queue. */
+  async deleteSchedule(name: string): Promise<boolean> {
+    validate.nonEmpty(name, "schedule name");
+    return (
+      (await this.#core.transport.write<{ deleted?: boolean }>("/v1/schedule/delete", { queue: this.name, name })).deleted ?? false
+    );
+  }
+
+  /** Yields the queue's schedules with their status. */
+  async *schedules(): AsyncGenerator<Schedule<T>, void> {
+    type Page = { schedules?: ScheduleMessage[]; next?: string };
+    let page: Page = {};
+    do {
+      page = await this.#core.transport.call<Page>("/v1/schedule/list", { queue: this.name, after: page.next });
+      for (const message of page.schedules ?? []) yield new Schedule(message, this.#encoding);
+    } while (page.next);
+  }
+
+  async #setSchedule(name: string, fields: object): Promise<Schedule<T>> {
+    validate.nonEmpty(name, "schedule name");
+    const schedule = { queue: this.name, name, ...fields };
+    return new Schedule(await this.#core.transport.write<ScheduleMessage>("/v1/schedule/set", { schedule }), this.#encoding);
   }
 
   #encode({ payload, priority, delay, group, key }: NewJob<T>): object {

@@ -1,6 +1,7 @@
 import type { Core } from "./core.js";
 import type { Grant } from "./grant.js";
 import { acquireHold, Hold, HOLD_RULES, runUnder, type Form, type HoldOptions } from "./hold.js";
+import { askToRelease, status, type LockStatus } from "./inspection.js";
 import * as validate from "./validate.js";
 
 export interface SemaphoreOptions {
@@ -52,6 +53,16 @@ export class Semaphore {
   async setLimit(limit: number): Promise<void> {
     validate.integer(1)(limit, "limit");
     await this.#core.transport.write("/v1/semaphore/limit", { semaphore: this.name, limit });
+  }
+
+  /** Returns the holders, the waiters and the limit. */
+  status(): Promise<LockStatus> {
+    return status(this.#core, "semaphore", this.name);
+  }
+
+  /** Aborts `releaseRequested` for the holders, and returns how many were asked. */
+  askToRelease(reason = ""): Promise<number> {
+    return askToRelease(this.#core, "semaphore", this.name, reason);
   }
 
   #acquire(options: PermitOptions, form: Form): Promise<Grant> {

@@ -2,7 +2,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-import { foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { Deferred, foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import { shielded, type SessionState } from "./hooks.js";
@@ -61,6 +61,8 @@ export class Session {
   readonly #claims = new Map<string, TrackedClaim>();
   readonly #polls = new Set<Promise<void>>();
   readonly #undelivered = new Set<bigint>();
+  /** The candidacies whose release is not confirmed, by hold ID. */
+  readonly #resigning = new Map<bigint, { election: string; confirmed: Deferred }>();
   #lastHoldId = 0n;
   /** The deadline is `safeMs` after `sent` was started. */
   #lease: { sent: Stopwatch; safeMs: number };
@@ -139,7 +141,8 @@ export class Session {
    * Ends a hold, and returns its loss if the server reports one. Never rejects: a release that is not delivered within `timeout` is
    * retried in the background, because the hold would otherwise last as long as the session.
    */
-  async releaseHold(id: bigint, timeout: number, latest: number): Promise<Lost | undefined> {
+  async releaseHold(id: bigint, timeout: number, latest: number, election: string | undefined): Promise<Lost | undefined> {
+    if (election !== undefined) this.#resigning.set(id, { election, confirmed: new Deferred() });
     this.removeHold(id);
     if (!this.isAlive()) {
       // The server may still have the session, and other work may delay its closing.
@@ -155,6 +158,13 @@ export class Session {
       if (this.#undelivered.add(id).size === 1) this.#supervise(this.#deliverReleases());
       return undefined;
     }
+  }
+
+  /** Resolves when the releases that are in progress in an election have been confirmed. */
+  resignations(election: string): Promise<unknown> {
+    return Promise.all(
+      [...this.#resigning.values()].filter((each) => each.election === election).map((each) => each.confirmed.promise),
+    );
   }
 
   /** Notes that claims may be unknown until `poll` has settled. */
@@ -275,8 +285,11 @@ export class Session {
     this.#isReturningStrays = false;
   }
 
-  #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {
-    return this.#transport.call("/v1/session/release", { session: this.id, id }, options);
+  async #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {
+    const response = await this.#transport.call("/v1/session/release", { session: this.id, id }, options);
+    this.#resigning.get(id)?.confirmed.resolve();
+    this.#resigning.delete(id);
+    return response;
   }
 
   async #deliverReleases(): Promise<void> {

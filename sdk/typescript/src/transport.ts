@@ -44,14 +44,25 @@ export interface CallOptions {
   isBackground?: boolean;
   /** Runs before each attempt is sent. */
   onSend?: () => void;
+  /** Runs after a failed attempt that may have taken effect. */
+  onDoubt?: () => void;
+  /** A second message of a bidirectional stream. */
+  trailer?: object;
 }
 
-export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground"> {
+export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground" | "trailer"> {
   keepaliveInterval?: number;
   /** Maximum time for which each attempt first waits until the current endpoint has served another call. */
   deferral?: number;
+  /** Throws `Unavailable` after failing over, instead of reopening the stream. */
+  isSingleAttempt?: boolean;
   /** Runs after each failed attempt, before the stream is reopened. */
   onBreak?: (error: unknown) => void;
+}
+
+/** Returns an exponential backoff with jitter. */
+export function backoff(round: number): number {
+  return Math.min(BACKOFF_MIN * 2 ** round, BACKOFF_MAX) * (0.5 + Math.random() / 2);
 }
 
 /** The state of one call across its attempts. */
@@ -173,7 +184,8 @@ export class Transport {
 
   #start(path: string, body: object, options: CallOptions): Call {
     const timeout = options.timeout ?? this.#settings.commandTimeout + (options.wait ?? 0);
-    return new Call(path, encode(body), options, [...(options.signals ?? []), this.closed], now() + timeout);
+    const text = encode(body) + (options.trailer ? `\n${encode(options.trailer)}` : "");
+    return new Call(path, text, options, [...(options.signals ?? []), this.closed], now() + timeout);
   }
 
   async #unary(call: Call): Promise<object> {
@@ -241,6 +253,7 @@ export class Transport {
         options.onBreak?.(error);
         if (isOpen) call = this.#start(path, body, { ...options, timeout: Infinity });
         await this.#recover(call, attempt, error);
+        if (options.isSingleAttempt) throw this.unavailable(path);
         // Bounds the rate of reconnects if streams end right after their first response.
         if (isOpen) await sleep(BACKOFF_MIN, call.signals);
       } finally {
@@ -332,13 +345,13 @@ export class Transport {
     if (error instanceof Refusal) this.#onRefusal(call, attempt, error);
     else if (error instanceof Failure) this.#onFailure(call, attempt, error);
     else throw error;
+    if (call.mayHaveEffect) call.options.onDoubt?.();
     debug("%s at %s: %s", call.path, attempt.route.endpoint.url.origin, error.message);
     if (error instanceof Failure && error.kind === "stale") return;
     const count = this.#endpoints.length;
     const round = Math.floor(call.failures++ / count);
     if (attempt.route !== this.#route && call.failures % count !== 0) return;
-    const backoff = Math.min(BACKOFF_MIN * 2 ** round, BACKOFF_MAX) * (0.5 + Math.random() / 2);
-    await sleep(Math.min(backoff, call.remaining()), call.signals);
+    await sleep(Math.min(backoff(round), call.remaining()), call.signals);
   }
 
   #onFailure(call: Call, attempt: Attempt, failure: Failure): void {

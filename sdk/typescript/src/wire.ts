@@ -1,6 +1,7 @@
 // The JSON form of the messages that several modules share. 64-bit integers are strings, and default values are omitted.
 
 import { Lost, type LostCode } from "./errors.js";
+import type { KeyValue } from "./kv.js";
 
 export interface LostMessage {
   code?: LostCode;
@@ -26,6 +27,15 @@ export interface Place {
   holds?: boolean;
   read?: boolean;
   label?: string;
+  permits?: number;
+  priority?: number;
+  foreign_key?: string;
+}
+
+export interface Kv {
+  key?: string;
+  value?: string;
+  mod_revision?: string;
 }
 
 export interface Content {
@@ -53,6 +63,20 @@ export function base64(value: string | Uint8Array): string {
 
 export function toContent(value: string | Uint8Array): Content {
   return typeof value === "string" ? { text: value } : { data: base64(value) };
+}
+
+export function fromContent({ text = "", data }: Content): Uint8Array {
+  return data === undefined ? Buffer.from(text) : Buffer.from(data, "base64");
+}
+
+export function toDate(unixMs: string | undefined): Date | undefined {
+  return unixMs ? new Date(Number(unixMs)) : undefined;
+}
+
+export function toKeyValue(kv: Kv): KeyValue {
+  const bytes = Buffer.from(kv.value ?? "", "base64");
+  const key = Buffer.from(kv.key ?? "", "base64").toString();
+  return { key, value: bytes.toString(), bytes, revision: int64(kv.mod_revision) };
 }
 
 export function toLost(message: LostMessage = {}): Lost {

@@ -111,7 +111,7 @@ export async function mock(t: TestContext, handle: (call: Call) => void): Promis
       };
       const call: Call = {
         path: url.replace(/\?.*/, ""),
-        body: JSON.parse(body) as Call["body"],
+        body: JSON.parse(body.replace(/\n.*/s, "")) as Call["body"],
         headers,
         response,
         forward: () => send((incoming) => incoming.pipe(response.writeHead(incoming.statusCode ?? 502))),

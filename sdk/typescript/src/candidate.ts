@@ -1,0 +1,103 @@
+// A campaign in the background.
+
+import { AsyncResource } from "node:async_hooks";
+
+import { Deferred, foreground, race, sleep, TIMED_OUT } from "./async.js";
+import { now } from "./clock.js";
+import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import type { Leadership, RunOptions } from "./election.js";
+import { Busy, Closed, messageOf } from "./errors.js";
+import type { Grant } from "./grant.js";
+import { shielded } from "./hooks.js";
+import * as validate from "./validate.js";
+
+/** A refused handover restores a term without an election, so a waiter polls during a handover. */
+const HANDOVER_POLL_INTERVAL = 25;
+
+export interface CandidateOptions extends RunOptions {
+  /** Called when a term begins or ends. An error that it throws is logged. */
+  onChange?: ((isLeader: boolean) => unknown) | undefined;
+}
+
+/** @internal Calls `serve` for each term, until `stop` aborts. */
+export type Campaign = (serve: (leadership: Leadership, grant: Grant) => Promise<void>, stop: AbortSignal) => Promise<unknown>;
+
+/** A campaign that continues after each term until it is closed. It keeps the process alive. */
+export class Candidate implements AsyncDisposable {
+  readonly #description: string;
+  readonly #notify: (isLeader: boolean) => void;
+  readonly #stopping = new AbortController();
+  /** Aborts with the error that ended the campaign. */
+  readonly #ended = new AbortController();
+  readonly #done: Promise<void>;
+  #term: { leadership: Leadership; grant: Grant } | undefined;
+  #elected = new Deferred();
+
+  /** @internal */
+  constructor({ settings: { warn } }: Core, description: string, campaign: Campaign, onChange: CandidateOptions["onChange"]) {
+    this.#description = description;
+    // In the creator's context, the listener's work is not nested in the term.
+    this.#notify = AsyncResource.bind((isLeader: boolean) =>
+      shielded(warn, `${description}: onChange`, () => onChange?.(isLeader)),
+    );
+    this.#done = campaign((leadership, grant) => this.#serve(leadership, grant), this.#stopping.signal).then(
+      () => this.#ended.abort(new Closed("the candidate is closed")),
+      (error: unknown) => {
+        warn(`${description}: the candidate has stopped: ${messageOf(error)}`);
+        this.#ended.abort(error);
+      },
+    );
+  }
+
+  /** The current term, or null while the candidate does not lead. Reads the clock. */
+  get leadership(): Leadership | null {
+    const term = this.#term;
+    return term && !term.grant.loss() ? term.leadership : null;
+  }
+
+  /** Whether the candidate leads. Reads the clock and does no IO. */
+  get isLeader(): boolean {
+    return this.leadership !== null;
+  }
+
+  /** Returns the current or next term. Rejects with `Busy` after the timeout, or with the error that ended the campaign. */
+  async waitForLeadership(options: WaitOptions = {}): Promise<Leadership> {
+    validate.options(options, WAIT_RULES);
+    const { signal, timeout = Infinity } = options;
+    const deadline = now() + timeout;
+    for (;;) {
+      const { leadership } = this;
+      if (leadership) return leadership;
+      const wait = Math.min(deadline - now(), this.#term ? HANDOVER_POLL_INTERVAL : Infinity);
+      const outcome = await foreground(race(this.#elected.promise, [signal, this.#ended.signal], wait));
+      if (outcome === TIMED_OUT && now() >= deadline) throw new Busy(`${this.#description} is busy after ${timeout} ms`);
+    }
+  }
+
+  /** Ends the current term, if any. The candidate then campaigns again. */
+  async resign(): Promise<void> {
+    await this.#term?.leadership.resign().catch(() => undefined);
+  }
+
+  /** Resigns and stops campaigning. Idempotent. */
+  close(): Promise<void> {
+    this.#stopping.abort();
+    return this.#done;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #serve(leadership: Leadership, grant: Grant): Promise<void> {
+    const ended = new AbortController();
+    grant.onRelease = () => ended.abort();
+    this.#term = { leadership, grant };
+    this.#elected.resolve();
+    this.#elected = new Deferred();
+    this.#notify(true);
+    await sleep(Infinity, [leadership.signal, ended.signal]);
+    this.#term = undefined;
+    this.#notify(false);
+  }
+}

@@ -1,0 +1,97 @@
+// Run-once tasks.
+
+import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import { Compacted, Invalid } from "./errors.js";
+import type { Grant } from "./grant.js";
+import { acquireHold, Hold, runUnder } from "./hold.js";
+import { keyField, prefixRange, type KeyValue, type Response, type Value } from "./kv.js";
+import * as validate from "./validate.js";
+import { KeyWatch } from "./watch.js";
+import { base64, int64, toKeyValue } from "./wire.js";
+
+/** The stored result of a task. */
+export type OnceResult = Pick<KeyValue, "value" | "bytes">;
+
+/** Performs a task, and returns the result to store. Default: an empty result. */
+// eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- A task need not have a return statement.
+export type OnceTask = (hold: Hold) => Value | void | PromiseLike<Value | void>;
+
+/** A task that completes once across all processes. */
+export class Once {
+  readonly name: string;
+  readonly #core: Core;
+  readonly #prefix: string;
+  readonly #resultKey: string;
+
+  /** @internal */
+  constructor(core: Core, name: string) {
+    validate.nonEmpty(name, "task name");
+    if (name.includes("/")) throw new Invalid(`task name ${validate.show(name)} must not contain "/"`);
+    this.name = name;
+    this.#core = core;
+    this.#prefix = `baton.recipes/once/${name}/`;
+    this.#resultKey = `${this.#prefix}result`;
+  }
+
+  /**
+   * Returns the task's result, and first runs `task` under the task's lock unless a result is stored. If `task` throws or loses its hold,
+   * the next waiter starts over. `signal` and `timeout` apply only to the wait.
+   */
+  async run(task: OnceTask, options: WaitOptions = {}): Promise<OnceResult> {
+    validate.callable(task, "task");
+    validate.options(options, WAIT_RULES);
+    const { result, revision } = await this.#read(options.signal);
+    if (result) return result;
+    const grant = await acquireHold(this.#core, { kind: "lock", name: `${this.#prefix}line`, fields: {} }, options, "nested");
+    return runUnder(this.#core, grant, new Hold(this.#core, grant), async (hold) => {
+      const stored = (await this.#read(hold.signal)).result ?? (await this.#replay(revision, grant, hold));
+      hold.check();
+      if (stored) return stored;
+      const returned = (await task(hold)) ?? "";
+      validate.content(returned, "result");
+      const data = base64(returned);
+      await grant.surrender(this.#core, "/v1/once/complete", { once: this.name, data });
+      return toResult(toKeyValue({ value: data }));
+    });
+  }
+
+  /** Returns the stored result, or null if the task has not completed. */
+  async get(): Promise<OnceResult | null> {
+    return (await this.#read()).result;
+  }
+
+  /** Deletes the result, so that the task can run again. Returns whether there was one. */
+  async forget(): Promise<boolean> {
+    return (await this.#core.transport.write<{ forgotten?: boolean }>("/v1/once/forget", { once: this.name })).forgotten ?? false;
+  }
+
+  /** Also returns the revision of the read, which `/v1/once/get` does not report. */
+  async #read(signal?: AbortSignal): Promise<{ result: OnceResult | null; revision: bigint }> {
+    const { kvs, header } = await this.#core.transport.call<Response>("/v3/kv/range", keyField(this.#resultKey), {
+      signals: [signal],
+    });
+    return { result: kvs?.[0] ? toResult(toKeyValue(kvs[0])) : null, revision: int64(header?.revision) };
+  }
+
+  /** Returns a result that was stored after revision `began`, and has been forgotten since. */
+  async #replay(began: bigint, grant: Grant, hold: Hold): Promise<OnceResult | null> {
+    // This write to the holder's key marks the end of the history to search.
+    await hold.proclaim("running");
+    try {
+      for await (const event of await new KeyWatch(this.#core.transport, prefixRange(this.#prefix), hold.signal).start(
+        began + 1n,
+      )) {
+        if (event.type === "PUT" && event.key === this.#resultKey) return toResult(event);
+        if (base64(event.key) === grant.key && event.revision > hold.token) break;
+      }
+    } catch (error) {
+      // Without the history, the current state decides.
+      if (!(error instanceof Compacted)) throw error;
+    }
+    return null;
+  }
+}
+
+function toResult({ value, bytes }: KeyValue): OnceResult {
+  return { value, bytes };
+}

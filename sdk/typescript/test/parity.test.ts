@@ -1,0 +1,168 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { Busy, Closed, ClusterReset, Compacted, Conflict, Lost, OutcomeUnknown, Unsupported, type KeyEvent } from "baton-client";
+
+import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, unique, until, waiters } from "./support.js";
+
+async function nextEvent(events: AsyncGenerator<KeyEvent, void>): Promise<string> {
+  const { value } = await events.next();
+  return value ? `${value.type} ${value.value}` : "done";
+}
+
+test("a semaphore lists its participants, and asks its holders to release", async (t) => {
+  const semaphore = (await connect(t)).semaphore(unique(), { limit: 3 });
+  const hold = await semaphore.acquire({ permits: 2, value: "a" });
+  const waiting = semaphore.acquire({ permits: 3 });
+  const { holders, waiters, limit } = await semaphore.status();
+  assert.deepEqual([holders[0]?.token, holders[0]?.value, waiters[0]?.permits, limit], [hold.token, "a", 3, 3]);
+  assert.equal(await semaphore.askToRelease("deploy"), 1);
+  await aborted(hold.releaseRequested);
+  await hold.release();
+  await waiting;
+});
+
+test("a schedule can be set, paused, listed and deleted", async (t) => {
+  const queue = (await connect(t)).queue<{ n: number }>(unique());
+  const created = await queue.setSchedule("nightly", "@daily", { n: 1 }, { priority: 0, overlap: "FORBID" });
+  assert.ok(created.nextRun instanceof Date);
+  await queue.pauseSchedule("nightly");
+  const listed = (await collect(queue.schedules())).map((each) => [each.payload, each.priority, each.overlap, each.paused]);
+  assert.deepEqual(listed, [[{ n: 1 }, 0, "FORBID", true]]);
+  assert.equal((await queue.resumeSchedule("nightly")).paused, false);
+  assert.deepEqual([await queue.deleteSchedule("nightly"), await queue.deleteSchedule("nightly")], [true, false]);
+});
+
+test("a key with a TTL expires, and blocks putIfAbsent until then", async (t) => {
+  const [{ kv }, key] = [await connect(t), unique()];
+  assert.deepEqual([await kv.putIfAbsent(key, "a", { ttl: 60_000 }), await kv.putIfAbsent(key, "b")], [true, false]);
+  await kv.put(key, "c", { ttl: 1000 });
+  await until(async () => (await kv.get(key)) === null);
+});
+
+test("a refused write revokes its lease", async (t) => {
+  const proxy = await interceptOnce(t, "/v3/kv/put", (call) => call.refuse("PERMISSION_DENIED"));
+  await assert.rejects((await connect(t, { endpoints: proxy.endpoint })).kv.put(unique(), "", { ttl: 60_000 }));
+  assert.equal(proxy.calls.at(-1)?.path, "/v1/session/close");
+});
+
+test("a candidate campaigns again after a resignation and a loss", async (t) => {
+  const [client, changes] = [await connect(t), [] as boolean[]];
+  const candidate = client.election(unique()).candidate("a", { onChange: (isLeader) => changes.push(isLeader) });
+  await candidate.waitForLeadership();
+  await candidate.resign();
+  await candidate.waitForLeadership();
+  await expireSession(client);
+  await candidate.waitForLeadership();
+  await candidate.close();
+  assert.deepEqual(changes, [true, false, true, false, true, false]);
+  await assert.rejects(candidate.waitForLeadership(), Closed);
+});
+
+test("a task runs once, even if its result is forgotten before a waiter's turn", async (t) => {
+  const [name, started, finish, forgotten] = [unique(), new Gate(), new Gate(), new Gate()];
+  let reads = 0;
+  const proxy = await mock(t, (call) => {
+    if (call.path === "/v3/kv/range" && ++reads === 2) void forgotten.opened.then(call.forward);
+    else call.forward();
+  });
+  const [client, other] = [await connect(t), await connect(t, { endpoints: proxy.endpoint })];
+  const once = client.once(name);
+  await assert.rejects(
+    once.run(() => Promise.reject(new RangeError())),
+    RangeError,
+  );
+  const first = once.run(async () => {
+    started.open();
+    await finish.opened;
+    return "first";
+  });
+  await started.opened;
+  await assert.rejects(
+    once.run(() => "busy", { timeout: 0 }),
+    Busy,
+  );
+  const second = other.once(name).run(() => "second");
+  await waiters(client, `baton.recipes/once/${name}/line`, 1);
+  finish.open();
+  assert.deepEqual([(await first).value, (await once.get())?.value, await once.forget()], ["first", "first", true]);
+  forgotten.open();
+  assert.equal((await second).value, "first");
+});
+
+test("a watch delivers each event once across a broken stream, and ends with the client", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const [client, prefix] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
+  const events = await client.kv.watch(prefix, { prefix: true });
+  await client.kv.put(`${prefix}a`, "1");
+  assert.equal(await nextEvent(events), "PUT 1");
+  proxy.calls.find((call) => call.path === "/v3/watch")?.response.destroy();
+  await client.kv.delete(`${prefix}a`);
+  await client.kv.put(`${prefix}b`, "2");
+  assert.deepEqual([await nextEvent(events), await nextEvent(events)], ["DELETE ", "PUT 2"]);
+  assert.equal((await Promise.all([nextEvent(events), client.close()]))[0], "done");
+});
+
+test("an idle watch advances past a compaction, and notices a hung stream", async (t) => {
+  const proxy = await interceptOnce(t, "/v3/watch", (call) => call.response.write('{"result": {"created": true}}\n'));
+  const [{ kv }, [idleKey, hungKey]] = [await connect(t), [unique(), unique()]];
+  const relay = await mock(t, (call) => call.forward());
+  const hung = nextEvent(await (await connect(t, { endpoints: proxy.endpoint })).kv.watch(hungKey));
+  const idle = nextEvent(await (await connect(t, { endpoints: relay.endpoint })).kv.watch(idleKey));
+  await kv.put(unique(), "");
+  const revision = String(await kv.put(hungKey, "missed"));
+  assert.equal(await hung, "PUT missed");
+  await until(() => relay.calls.some((call) => call.body.revision === revision));
+  await post("/v3/kv/compaction", { revision });
+  relay.calls.find((call) => call.path === "/v3/watch")?.response.destroy();
+  await kv.put(idleKey, "late");
+  assert.equal(await idle, "PUT late");
+});
+
+test("a watch fails if its events were compacted", async (t) => {
+  const [{ kv }, key] = [await connect(t), unique()];
+  const fromRevision = await kv.put(key, "1");
+  await post("/v3/kv/compaction", { revision: String(await kv.put(key, "2")) });
+  await assert.rejects(nextEvent(await kv.watch(key, { fromRevision })), Compacted);
+});
+
+test("a watch fails if the history has changed", async (t) => {
+  const proxy = await mock(t, (call) => (call.body.revision ? call.reply(200, {}) : call.forward()));
+  const [{ kv }, key] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
+  await kv.put(key, "1");
+  await assert.rejects(nextEvent(await kv.watch(key)), ClusterReset);
+});
+
+test("a priority is Unsupported on an older server", async (t) => {
+  const refusal = { code: 3, message: 'unknown field "priority"', reason: "INVALID_ARGUMENT" };
+  const proxy = await interceptOnce(t, "/v1/session/acquire", (call) => call.reply(400, refusal));
+  await assert.rejects(
+    (await connect(t, { endpoints: proxy.endpoint })).election(unique()).campaign("a", { priority: 1 }),
+    Unsupported,
+  );
+});
+
+test("a refused handover keeps the term, and one in doubt loses it", async (t) => {
+  let reason = "CONFLICT";
+  const proxy = await mock(t, (call) => (call.path === "/v1/hand-over" ? call.refuse(reason) : call.forward()));
+  const leadership = await (await connect(t, { endpoints: proxy.endpoint })).election(unique()).campaign("a");
+  await assert.rejects(leadership.handOver("b"), Conflict);
+  leadership.check();
+  reason = "INTERNAL";
+  await assert.rejects(leadership.handOver("b"), OutcomeUnknown);
+  assert.ok(leadership.signal.reason instanceof Lost);
+});
+
+test("a handover elects the chosen candidate, and is no loss", async (t) => {
+  const name = unique();
+  const enter = async (value: string, priority: number) => (await connect(t)).election(name).candidate(value, { priority });
+  const election = (await connect(t)).election(name);
+  const leadership = await (await enter("a", 5)).waitForLeadership();
+  const [chosen] = [await enter("b", 9), await enter("c", 1)];
+  const succession = async (): Promise<string> => (await election.status()).waiters.map(({ value }) => value).join();
+  await until(async () => (await succession()) === "c,b");
+  await leadership.handOver((await election.status()).waiters[1] ?? "");
+  assert.equal(leadership.signal.aborted, false);
+  await (await chosen.waitForLeadership()).put(unique(), "fenced with the final token");
+  await until(async () => (await succession()) === "c,a");
+});
