@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -194,6 +195,11 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	if err != nil {
 		return nil, err
 	}
+	// The server refuses a candidate with a priority until the session's previous candidacy has been released.
+	if a.fields["priority"] != nil && s.isResigning(a.name) {
+		sleep(sending, backoff(0))
+		return nil, errRejoin
+	}
 	h, parent := s.newHold(scope, a.enclosing, a.kind, a.name)
 	if h == nil {
 		return nil, errRejoin
@@ -220,6 +226,9 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	}
 	if e.Reason == reasonStaleHoldID || !alive {
 		return nil, errRejoin
+	}
+	if e.Kind == ErrInvalid && strings.Contains(e.Message, `unknown field "priority"`) {
+		err = wireError{Reason: reasonUnsupported, Message: "the server does not support priorities; upgrade it"}.toError()
 	}
 	return nil, err
 }

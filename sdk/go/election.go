@@ -15,14 +15,19 @@ import (
 //
 // Lead also ends with ctx, with [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
 func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {
-	ctx, end, err := c.beginLoop(ctx, &activity{goroutine: goroutineID()})
+	return c.Election(election).Lead(ctx, value, work)
+}
+
+// Lead is [Client.Lead] with options, which apply to each campaign.
+func (e *Election) Lead(ctx context.Context, value string, work func(context.Context, *Hold) error, options ...AcquireOption) error {
+	ctx, end, err := e.c.beginLoop(ctx, &activity{goroutine: goroutineID()})
 	if err != nil {
 		return err
 	}
 	defer end()
 	enclosing := enclosureOf(ctx)
 	for failures := 0; ; failures++ {
-		h, err := c.Election(election).acquisition(value, nil).begin(ctx, ctx, false)
+		h, err := e.acquisition(value, options).begin(ctx, ctx, false)
 		again := isOutage(err) || errors.Is(err, ErrLost)
 		if err == nil {
 			err = h.run(work)
@@ -38,12 +43,12 @@ func (c *Client) Lead(ctx context.Context, election, value string, work func(con
 		if !again || enclosing.loss() != nil {
 			return enclosing.explain(err)
 		}
-		c.t.log.Warn("baton: campaigning again", "election", election, "error", err)
+		e.c.t.log.Warn("baton: campaigning again", "election", e.name, "error", err)
 		sleep(ctx, backoff(failures))
 	}
 }
 
-// Election is a leader election. Candidates lead in FIFO order.
+// Election is a leader election. Candidates lead in order of [CandidatePriority], and then in FIFO order.
 type Election struct {
 	c    *Client
 	name string

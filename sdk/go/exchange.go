@@ -21,7 +21,9 @@ var errNoResponse = errors.New("no response in time")
 type request struct {
 	path string
 	body object
-	lane lane
+	// trailer has further messages of a bidirectional stream.
+	trailer string
+	lane    lane
 	// id deduplicates a write. Empty for reads and for calls that are idempotent by themselves.
 	id string
 	// fencingToken satisfies write guards.

@@ -34,6 +34,7 @@ type Hold struct {
 	token                        int64
 	key                          []byte
 	releaseReason                *string
+	withheld                     *Error // a loss that was streamed during a surrender
 
 	// warning is the latest one from the wait queue. Only the watch task uses it.
 	warning string
@@ -91,7 +92,11 @@ func (h *Hold) applyLocked(status holdStatus) {
 		if loss.Code == LossSessionExpired {
 			h.s.endLocked(loss)
 		}
-		h.loseLocked(loss)
+		if h.surrendered {
+			h.withheld = loss
+		} else {
+			h.loseLocked(loss)
+		}
 	}
 	if status.ReleaseRequested != nil {
 		if h.releaseReason == nil {
@@ -164,6 +169,9 @@ func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) err
 func (h *Hold) release(timeout time.Duration) error {
 	loss := h.finish(lostError(LossReleased, "the hold has been released"))
 	defer h.forget()
+	h.s.lock()
+	surrendered := h.surrendered
+	h.s.unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var response struct{ Lost *wireLoss }
@@ -173,7 +181,7 @@ func (h *Hold) release(timeout time.Duration) error {
 		h.s.releaseLater(h)
 	}
 	switch {
-	case loss != nil:
+	case loss != nil, surrendered:
 		return loss
 	case reasonOf(err) == reasonSessionExpired:
 		// The session was revoked before its deadline, possibly during the work.

@@ -61,14 +61,20 @@ func (j *Job[T]) SetResult(key string, value []byte) {
 
 // wireJob is the message Job.
 type wireJob struct {
-	ID, Text, Group, Key string
-	Data                 []byte
-	Token                int64 `json:"fencing_token,string"`
-	Attempt              int
-	LastError            string `json:"last_error"`
+	wireContent
+	ID, Group, Key string
+	Token          int64 `json:"fencing_token,string"`
+	Attempt        int
+	LastError      string `json:"last_error"`
 }
 
-func (w wireJob) content() []byte {
+// wireContent is a payload, which the server returns as text if it is valid UTF-8.
+type wireContent struct {
+	Text string
+	Data []byte
+}
+
+func (w wireContent) content() []byte {
 	if w.Data != nil {
 		return w.Data
 	}

@@ -1,6 +1,8 @@
 package baton
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"iter"
 	"strings"
@@ -22,6 +24,10 @@ type wireKeyValue struct {
 }
 
 func (w wireKeyValue) toKeyValue() KeyValue { return KeyValue{string(w.Key), w.Value, w.Revision} }
+
+func (w wireKeyValue) equal(other wireKeyValue) bool {
+	return w.Revision == other.Revision && bytes.Equal(w.Key, other.Key) && bytes.Equal(w.Value, other.Value)
+}
 
 type rangeResponse struct {
 	Header wireHeader
@@ -71,8 +77,12 @@ func (c *Client) Get(ctx context.Context, key string) (KeyValue, error) {
 
 // Put sets a key, and returns its new revision.
 func (c *Client) Put(ctx context.Context, key string, value []byte) (int64, error) {
+	return c.put(ctx, object{"key": []byte(key), "value": value})
+}
+
+func (c *Client) put(ctx context.Context, body object) (int64, error) {
 	var response struct{ Header wireHeader }
-	err := c.t.write(ctx, "/v3/kv/put", object{"key": []byte(key), "value": value}, &response)
+	err := c.t.write(ctx, "/v3/kv/put", body, &response)
 	return response.Header.Revision, err
 }
 
@@ -88,7 +98,11 @@ func (c *Client) Delete(ctx context.Context, key string) (bool, error) {
 // CompareAndSwap sets a key if its [KeyValue.Revision] is still revision, and reports whether it did. The revision 0
 // requires that the key does not exist.
 func (c *Client) CompareAndSwap(ctx context.Context, key string, revision int64, value []byte) (bool, error) {
-	req := txnRequest([]object{{"key": []byte(key), "target": "MOD", "mod_revision": revision}}, []Op{PutOp(key, value)})
+	return c.swap(ctx, key, revision, PutOp(key, value))
+}
+
+func (c *Client) swap(ctx context.Context, key string, revision int64, put Op) (bool, error) {
+	req := txnRequest([]object{{"key": []byte(key), "target": "MOD", "mod_revision": revision}}, []Op{put})
 	var response txnResponse
 	_, err := c.t.call(ctx, req, &response)
 	return response.Succeeded, err
@@ -97,10 +111,8 @@ func (c *Client) CompareAndSwap(ctx context.Context, key string, revision int64,
 // List yields the keys with a prefix in order, as of one revision. It reads them in pages, and ends after an error.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
-		body := object{"key": []byte(prefix), "range_end": prefixEnd(prefix), "limit": listPageSize}
-		if prefix == "" {
-			body["key"] = []byte{0}
-		}
+		body := prefixRange(prefix)
+		body["limit"] = listPageSize
 		for {
 			var page rangeResponse
 			if err := c.t.read(ctx, "/v3/kv/range", body, &page); err != nil {
@@ -121,6 +133,10 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[KeyValue, er
 			}
 		}
 	}
+}
+
+func prefixRange(prefix string) object {
+	return object{"key": []byte(cmp.Or(prefix, "\x00")), "range_end": prefixEnd(prefix)}
 }
 
 // prefixEnd returns the first key after all keys with the prefix. In etcd's API, a zero byte means no upper bound.

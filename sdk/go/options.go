@@ -199,11 +199,15 @@ func (o Options) resolveDuration(field string, given time.Duration, variable str
 	} else if given == 0 {
 		return fallback, nil
 	}
+	return given, checkDuration(field, given)
+}
+
+func checkDuration(name string, d time.Duration) error {
 	// The lower bound catches a number without a unit, such as TTL: 10.
-	if given < time.Millisecond || millis(given) > math.MaxUint32 {
-		return 0, newError(ErrInvalid, "%s is %v, but must be between 1ms and 49 days", field, given)
+	if d < time.Millisecond || millis(d) > math.MaxUint32 {
+		return newError(ErrInvalid, "%s is %v, but must be between 1ms and 49 days", name, d)
 	}
-	return given, nil
+	return nil
 }
 
 // sharedName returns the variable that sets an option which batonctl also has.

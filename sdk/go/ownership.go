@@ -28,6 +28,8 @@ type ownership struct {
 	ended *Error
 	// finished is set once the work is over, after which a loss does not count.
 	finished bool
+	// surrendered is set while a call of this client ends the hold, and after it has. The server reports that as a loss.
+	surrendered bool
 }
 
 // initLocked nests the ownership in an enclosure, which the caller reads before locking. The caller must call finish.
@@ -127,19 +129,23 @@ func (o *ownership) check() error {
 }
 
 func (o *ownership) errLocked() error {
-	if o.ended == nil {
-		return nil
+	switch {
+	case o.ended != nil:
+		return o.ended
+	case o.surrendered:
+		return lostError(LossReleased, "the hold is being released")
 	}
-	return o.ended
+	return nil
 }
 
 // finish marks the end of the work, and returns the loss or dismissal if there was one before.
-func (o *ownership) finish(end *Error) error {
+func (o *ownership) finish(end *Error) (loss error) {
 	o.lock()
 	defer o.s.unlock()
-	loss := o.errLocked()
-	if loss == nil {
+	if o.ended == nil {
 		o.ended = end
+	} else {
+		loss = o.ended
 	}
 	o.finished = true
 	o.unwatch()

@@ -138,3 +138,28 @@ func TestARateLimiterWaitsForPermits(t *testing.T) {
 	}
 	equal(t, time.Since(started) >= time.Second, true)
 }
+
+func TestStatusListsTheHoldersThatAReleaseRequestReaches(t *testing.T) {
+	ctx, s := start(t)
+	semaphore := s.NewClient(baton.Options{Label: "me"}).Semaphore("s", 3)
+	h := must(semaphore.Acquire(ctx, baton.Permits(2), baton.Value("v")))(t)
+	status := must(semaphore.Status(ctx))(t)
+	holder := baton.Participant{Token: h.Token(), Session: status.Holders[0].Session, Value: "v", Label: "me", Permits: 2}
+	equal(t, status, baton.LockStatus{Holders: []baton.Participant{holder}, Limit: 3})
+	equal(t, must(semaphore.AskToRelease(ctx, "deploy"))(t), 1)
+	receive(t, h.ReleaseRequested())
+}
+
+func TestAScheduleIsStoredPausedAndDeleted(t *testing.T) {
+	ctx, s := start(t)
+	q := s.Client.Queue("q")
+	schedule := baton.Schedule{
+		Name: "n", Cron: "@daily", TimeZone: "UTC", Payload: []byte("p"), Priority: new(int), Missed: baton.MissedAll, Overlap: baton.OverlapForbid,
+	}
+	equal(t, must(q.SetSchedule(ctx, schedule))(t).NextRun.IsZero(), false)
+	must(q.PauseSchedule(ctx, "n"))(t)
+	equal(t, pull(t, q.Schedules(ctx))(), baton.ScheduleStatus{Schedule: schedule, Paused: true})
+	equal(t, must(q.ResumeSchedule(ctx, "n"))(t).Paused, false)
+	equal(t, must(q.DeleteSchedule(ctx, "n"))(t), true)
+	ok(t, firstError(q.Schedules(ctx)))
+}

@@ -105,7 +105,7 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 	if err != nil {
 		return nil, err
 	}
-	r := retrier{transport: t, req: req, payload: payload, receive: receive}
+	r := retrier{transport: t, req: req, payload: append(payload, req.trailer...), receive: receive}
 	if req.lane == laneRenewal {
 		t.renewals.Add(1)
 		defer t.renewals.Add(-1)

@@ -153,5 +153,6 @@ func (w wireLoss) toError() *Error { return lostError(w.Code, w.Reason) }
 
 // wireHeader is the header of an etcd response.
 type wireHeader struct {
-	Revision int64 `json:",string"`
+	Revision int64  `json:",string"`
+	Cluster  string `json:"cluster_id"`
 }

@@ -1,0 +1,78 @@
+package baton_test
+
+import (
+	"context"
+	"net/http"
+	"testing"
+
+	"baton.example/baton"
+)
+
+func awaitWaiters(ctx context.Context, t *testing.T, e *baton.Election, count int) (waiters []baton.Participant) {
+	t.Helper()
+	eventually(t, "the candidates wait", func() bool {
+		waiters = must(e.Status(ctx))(t).Waiters
+		return len(waiters) == count
+	})
+	return waiters
+}
+
+func TestACandidateCampaignsAgainUntilItIsClosed(t *testing.T) {
+	ctx, s := start(t)
+	e, changes := s.Client.Election("e"), make(chan bool, 10)
+	c := e.Candidate(ctx, "me", func(isLeader bool) { changes <- isLeader })
+	for _, end := range []func(*baton.Hold){
+		func(h *baton.Hold) { s.Revoke(h) },
+		func(*baton.Hold) { c.Resign(ctx) },
+		func(*baton.Hold) { c.Close() },
+	} {
+		end(must(c.WaitForLeadership(ctx))(t))
+		equal(t, []bool{receive(t, changes), receive(t, changes)}, []bool{true, false})
+	}
+	equal(t, c.IsLeader(), false)
+	is(t, errorOf(c.WaitForLeadership(ctx)), baton.ErrClosed)
+	equal(t, must(e.Leader(ctx))(t), nil)
+}
+
+func TestAHandoverIsAReleaseAndARefusedOneKeepsTheLeadership(t *testing.T) {
+	ctx, s := start(t)
+	e := s.Client.Election("e")
+	h := must(e.Campaign(ctx, "leader"))(t)
+	second := s.NewClient(baton.Options{}).Election("e").Candidate(ctx, "second", nil, baton.CandidatePriority(2))
+	s.NewClient(baton.Options{}).Election("e").Candidate(ctx, "first", nil, baton.CandidatePriority(0))
+	waiters := awaitWaiters(ctx, t, e, 2)
+	equal(t, *waiters[0].Priority, 0)
+
+	is(t, h.HandOver(ctx, baton.Participant{Value: "absent"}), baton.ErrConflict)
+	ok(t, h.Check())
+	ok(t, h.HandOver(ctx, waiters[1]))
+	ok(t, h.Release(ctx))
+	ok(t, must(second.WaitForLeadership(ctx))(t).Put(ctx, "fenced", nil))
+}
+
+func TestAHandoverInDoubtIsALoss(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	h := must(p.client(t, baton.Options{}).Election("e").Campaign(ctx, "leader"))(t)
+	calling, cancel := context.WithCancel(ctx)
+	defer cancel()
+	during := make(chan error, 1)
+	p.once("/v1/hand-over", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		during <- h.Check()
+		cancel()
+		hang(w, r, forward)
+	})
+	is(t, h.HandOver(calling, baton.Participant{Value: "next"}), baton.ErrOutcomeUnknown)
+	is(t, receive(t, during), baton.ErrLost)
+	is(t, h.Release(ctx), baton.ErrLost)
+}
+
+func TestAPriorityIsUnsupportedByAnOlderServer(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.set("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		respond(http.StatusBadRequest, `{"code": 3, "message": "unknown field \"priority\""}`)(w, r)
+	})
+	c := p.client(t, baton.Options{}).Election("e").Candidate(ctx, "me", nil, baton.CandidatePriority(1))
+	is(t, errorOf(c.WaitForLeadership(ctx)), baton.ErrUnsupported)
+}

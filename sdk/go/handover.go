@@ -1,0 +1,80 @@
+package baton
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+)
+
+// CandidatePriority ranks a candidate in an election, from 0 (elected first) to 65535. Candidates without a priority are
+// elected before all others, and no candidate displaces a leader. An older server fails with [ErrUnsupported].
+func CandidatePriority(priority int) AcquireOption {
+	return func(a *acquisition) {
+		a.fields["priority"] = priority
+		if a.kind != "election" {
+			a.invalid = errors.Join(a.invalid, newError(ErrInvalid, "CandidatePriority applies to elections, not to %s %q", a.kind, a.name))
+		} else if priority < 0 || priority > math.MaxUint16 {
+			a.invalid = errors.Join(a.invalid, newError(ErrInvalid, "CandidatePriority is %d, but must be between 0 and 65535", priority))
+		}
+	}
+}
+
+// isResigning reports whether the release of a candidacy in the election is unconfirmed.
+func (s *session) isResigning(election string) bool {
+	inElection := func(h *Hold) bool { return h.kind == "election" && h.name == election }
+	s.lock()
+	defer s.unlock()
+	for _, h := range s.holds {
+		if h.finished && inElection(h) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.unreleased, inElection)
+}
+
+// HandOver transfers a leadership to a waiting candidate that has a [CandidatePriority]. The successor is a waiter from
+// [Election.Status], or a Participant with only a Value. Stop the leader's work first.
+//
+// Success releases the hold. After a refusal such as [ErrConflict], the caller still leads. After [ErrOutcomeUnknown], the hold
+// is lost.
+func (h *Hold) HandOver(ctx context.Context, to Participant) error {
+	if h.kind != "election" {
+		return newError(ErrInvalid, "cannot hand over %s %q: only an election supports a handover", h.kind, h.name)
+	}
+	body := object{"election": h.name, "value": to.Value}
+	if to.Session != 0 {
+		body = object{"election": h.name, "session": to.Session}
+	}
+	return h.surrender(ctx, "/v1/hand-over", body)
+}
+
+// surrender sends a write that ends the hold on the server, and then releases the hold's ID. The hold stays valid only if the
+// write certainly had no effect.
+func (h *Hold) surrender(ctx context.Context, path string, body object) error {
+	h.lock()
+	err := h.errLocked()
+	h.surrendered = h.surrendered || err == nil
+	h.s.unlock()
+	if err != nil {
+		return err
+	}
+	body["fencing_token"] = h.token
+	if err = h.s.t.write(ctx, path, body, nil); err == nil {
+		_ = h.Release(ctx)
+		return nil
+	}
+
+	h.s.lock()
+	defer h.s.unlock()
+	h.surrendered = false
+	switch e := detailsOf(err); {
+	case e.Kind == ErrLost:
+		h.loseLocked(&e)
+	case e.inDoubt:
+		h.loseLocked(lostError(LossReleased, path+" may have ended the hold"))
+	case h.withheld != nil:
+		h.loseLocked(h.withheld)
+	}
+	return err
+}
