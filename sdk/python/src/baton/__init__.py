@@ -42,9 +42,11 @@ from .errors import (
     Unavailable,
     Unsupported,
 )
+from .hooks import Hook, Operation, Outcome
 from .records import (
     Capabilities,
     DeadJob,
+    Health,
     Instance,
     KeyEvent,
     KeyValue,
@@ -57,6 +59,7 @@ from .records import (
     QueueStats,
     Schedule,
     ScheduleRun,
+    SessionState,
 )
 from .sharding import ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo, shard_of
 
@@ -78,7 +81,9 @@ __all__ = [
     "Election",
     "Group",
     "Handoff",
+    "Health",
     "Hold",
+    "Hook",
     "Instance",
     "Invalid",
     "Job",
@@ -95,7 +100,9 @@ __all__ = [
     "NewJob",
     "NotFound",
     "Once",
+    "Operation",
     "Options",
+    "Outcome",
     "OutcomeUnknown",
     "Participant",
     "Pushed",
@@ -111,6 +118,7 @@ __all__ = [
     "ScheduleRun",
     "Semaphore",
     "Service",
+    "SessionState",
     "Shard",
     "ShardConfig",
     "ShardGroup",

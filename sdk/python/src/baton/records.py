@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, Union
 
+from .errors import BatonError
+
 Data = Union[str, bytes]
 """A key or a value. Text is encoded as UTF-8."""
 
@@ -14,6 +16,9 @@ Payload = Union[str, bytes, dict[str, Any], list[Any]]
 """The content of a job. A dict or a list is encoded as JSON."""
 
 Status = Literal["READY", "DRAINING", "FAILING"]
+
+SessionState = Literal["idle", "connected", "at_risk", "lost", "closed"]
+"""`at_risk` means that half of the safe time has passed without a renewal. `lost` lasts until a new session opens."""
 
 Missed = Literal["SKIP", "LAST", "ALL"]
 """Which ticks push a job after an outage: the latest if it is at most 30 s late, the latest, or all."""
@@ -31,6 +36,16 @@ class Capabilities:
     paths: frozenset[str]
     min_ttl: float
     max_request_bytes: int
+
+
+@dataclass(frozen=True)
+class Health:
+    """The result of a health check. `time_left` is the time until the session is lost unless a renewal succeeds."""
+
+    healthy: bool
+    state: SessionState
+    time_left: float
+    error: BatonError | None
 
 
 @dataclass(frozen=True)

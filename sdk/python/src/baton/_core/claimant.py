@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ..errors import Invalid, Lost
+from ..errors import Busy, Closed, Invalid, Lost
+from ..hooks import Operation, Outcome
 from . import wire
-from .engine import EngineRef
+from .engine import Engine, EngineRef
 from .session import Entry
 from .wire import Json
 from .work import Work
@@ -38,11 +39,20 @@ class Ticket(Work):
 class Claimant:
     """Acquires and releases one resource for any number of threads or tasks."""
 
-    def __init__(self, engine: EngineRef, body: Json, timeout: float | None, *, reentrant: bool = False) -> None:
+    def __init__(
+        self,
+        engine: EngineRef,
+        body: Json,
+        timeout: float | None,
+        *,
+        reentrant: bool = False,
+        max_hold: float | None = None,
+    ) -> None:
         self.engine = engine
         self.body = body
         self.kind, self.name = next(iter(body.items()))
         self.timeout = None if timeout is None else wire.seconds("timeout", timeout)
+        self._max_hold = None if max_hold is None else wire.seconds("max_hold", max_hold, positive=True)
         self._reentrant = reentrant
         self._tickets: dict[Ticket, Entry] = {}
 
@@ -76,18 +86,38 @@ class Claimant:
     async def take(self, ticket: Ticket, timeout: float | None) -> Entry:
         engine = self.engine()
         own = self.newest(ticket.owner) if self._reentrant else None
-        if own and not own[1].session.inherited and not own[1].ended:
+        if own and not own[1].session.inherited and (own[1].evicted or not own[1].ended):
             entry = own[1]
             entry.check()
             ticket.enclosure().check()
         else:
-            parent = next(filter(engine.is_current, ticket.parents()), None)
-            stop = engine.closed if engine.is_inside_work(ticket) and not ticket.candidate else engine.stopping
-            entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure())
+            entry = await (self._observe if engine.observers.hooks else self._acquire)(engine, ticket, timeout)
         ticket.entry = self._tickets[ticket] = entry
         engine.begin(ticket, str(self), entry)
         if ticket.candidate:
             engine.stopping._subscribe(ticket.dismiss)
+        return entry
+
+    async def _acquire(self, engine: Engine, ticket: Ticket, timeout: float | None) -> Entry:
+        parent = next(filter(engine.is_current, ticket.parents()), None)
+        stop = engine.closed if engine.is_inside_work(ticket) and not ticket.candidate else engine.stopping
+        entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure())
+        if self._max_hold:
+            entry.session.limit_hold(entry, str(self), self._max_hold)
+        return entry
+
+    async def _observe(self, engine: Engine, ticket: Ticket, timeout: float | None) -> Entry:
+        """Acquires, and reports the acquisition and the hold to the hooks."""
+        end = engine.observers.start(Operation("acquire", self.kind, self.name))
+        try:
+            entry = await self._acquire(engine, ticket, timeout)
+        except BaseException as error:
+            end(_outcome(error), error)
+            raise
+        end("ok", None)
+        entry.completion = engine.observers.start(Operation("hold", self.kind, self.name, entry.token))
+        # A lost hold may never be released.
+        entry.forfeited._subscribe(lambda: _end_hold(engine, entry, None))
         return entry
 
     async def release_early(self, ticket: Ticket) -> Lost | None:
@@ -96,23 +126,43 @@ class Claimant:
             return await self.give_back(ticket)
         return await self._release(ticket)
 
-    async def give_back(self, ticket: Ticket) -> Lost | None:
-        """Ends an acquisition and returns its loss, if any. Idempotent."""
+    async def give_back(self, ticket: Ticket, raised: BaseException | None = None) -> Lost | None:
+        """Ends an acquisition and returns its loss, if any. `raised` is the exception of its work. Idempotent."""
         if self._tickets.pop(ticket, None) is None:
             return None
         ticket.is_open, ticket.outer = False, ()
-        error = await self._release(ticket)
+        error = await self._release(ticket, raised)
         if ticket.block and ticket.closing:
             await self.engine().finish_close(ticket.owner)
         return error
 
-    async def _release(self, ticket: Ticket) -> Lost | None:
+    async def _release(self, ticket: Ticket, raised: BaseException | None = None) -> Lost | None:
         engine, entry = self.engine(), ticket.entry
         assert entry is not None
+        last = not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items()))
         try:
-            if not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items())):
+            if last:
                 await entry.session.release(entry)
         finally:
+            if last:
+                _end_hold(engine, entry, raised)
             engine.stopping._unsubscribe(ticket.dismiss)
             engine.end(ticket)
         return entry.error()
+
+
+def _outcome(error: BaseException) -> Outcome:
+    """Classifies a failed acquisition."""
+    if isinstance(error, Closed) or not isinstance(error, Exception):
+        return "cancelled"
+    return "busy" if isinstance(error, Busy) else "lost" if isinstance(error, Lost) else "error"
+
+
+def _end_hold(engine: Engine, entry: Entry, raised: BaseException | None) -> None:
+    end, entry.completion = entry.completion, None
+    if end is None or entry.session.inherited:
+        return
+    if error := entry.error():
+        end("lost" if entry.loss() and not engine.closed.is_set() else "cancelled", error)
+    else:
+        end("ok" if raised is None else "error" if isinstance(raised, Exception) else "cancelled", raised)

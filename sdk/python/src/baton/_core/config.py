@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TypedDict
 
 from ..errors import Invalid
+from ..hooks import Hook
 from . import wire
 
 _PREFIXES = ("BATON_", "BATONCTL_", "ETCDCTL_")
@@ -23,7 +24,7 @@ _BOOLEANS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false"
 
 
 class Options(TypedDict, total=False):
-    """Keyword arguments of a client. Each defaults to the `BATON_*` variable of the same name."""
+    """Keyword arguments of a client. Each except `hooks` defaults to the `BATON_*` variable of the same name."""
 
     ttl: float | None
     """Seconds for which the holds outlive a crashed client. Default: 10."""
@@ -43,6 +44,10 @@ class Options(TypedDict, total=False):
     """Seconds for which a call is retried. Default: 10."""
     close_timeout: float | None
     """Seconds for which `close` waits for running work. Default: 30."""
+    stop_margin: float | None
+    """Minimum seconds between the loss signal and the session's expiry. Default: a tenth of the TTL. At most half."""
+    hooks: Sequence[Hook] | None
+    """Observers of the session's state, acquisitions, holds and jobs."""
 
 
 @dataclass(frozen=True)
@@ -74,6 +79,8 @@ class Config:
     dial_timeout: float
     command_timeout: float
     close_timeout: float
+    stop_margin: float
+    hooks: tuple[Hook, ...]
 
 
 def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
@@ -88,9 +95,16 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
     plaintext = _flag({}, "insecure_transport")
     tls = bool(cacert or cert or skip_verify) if plaintext is None else not plaintext
     user, password, token = _credentials(options)
+    ttl, margin = _duration(options, "ttl", 10), _duration(options, "stop_margin", 0, positive=False)
+    if margin > ttl / 2:
+        name = _variable("stop_margin")[0] if options.get("stop_margin") is None else "stop_margin"
+        raise Invalid(f"invalid {name} {margin:g} s: must be at most half of the TTL {ttl:g} s; raise the TTL")
+    hooks = options.get("hooks") or ()
+    if not isinstance(hooks, Sequence) or not all(isinstance(hook, Hook) for hook in hooks):
+        raise Invalid(f"invalid hooks {hooks!r}: expected a list of baton.Hook instances")
     return Config(
         endpoints=_endpoints(endpoints, tls),
-        ttl=_duration(options, "ttl", 10),
+        ttl=ttl,
         label=_text(options, "label"),
         cacert=cacert,
         cert=cert,
@@ -102,6 +116,8 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
         dial_timeout=_duration(options, "dial_timeout", 1.5),
         command_timeout=_duration(options, "command_timeout", 10),
         close_timeout=_duration(options, "close_timeout", 30, positive=False),
+        stop_margin=margin,
+        hooks=tuple(hooks),
     )
 
 
@@ -116,7 +132,7 @@ def default_label() -> str:
 
 def _variable(option: str) -> tuple[str, str]:
     """Returns the name and value of the environment variable that sets an option. The value is empty if none does."""
-    for prefix in _PREFIXES[:1] if option in ("ttl", "label", "close_timeout") else _PREFIXES:
+    for prefix in _PREFIXES[:1] if option in ("ttl", "label", "close_timeout", "stop_margin") else _PREFIXES:
         name = prefix + option.upper()
         if os.environ.get(name):
             return name, os.environ[name]

@@ -10,9 +10,11 @@ from collections.abc import Coroutine, Iterator
 from typing import Any
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
+from ..records import Health, SessionState
 from . import wire
 from .config import Config, default_label
 from .log import log
+from .observers import Observers
 from .session import CLEANUP_TIMEOUT, Enclosure, Entry, Session, Tenure
 from .timing import Interrupted, Signal, backoff, now, wait_any
 from .transport import Request, Transport, request_id
@@ -28,8 +30,9 @@ _SHUTDOWN_POLL = 0.02
 class Engine:
     """Runs on one event loop."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, observers: Observers) -> None:
         self.config = config
+        self.observers = observers
         self.transport = Transport(config)
         # close() first stops workers, candidates and waiters, and after the running work everything else.
         self.stopping = Signal()
@@ -48,6 +51,7 @@ class Engine:
         self._tasks: set[asyncio.Task[None]] = set()
         self._shutdown: asyncio.Task[None] | None = None
         self._close_deferred = False
+        self._reported: SessionState = "idle"
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that close() cancels."""
@@ -78,6 +82,37 @@ class Engine:
 
     async def write(self, path: str, body: Json) -> Json:
         return await self.send(Request(path, body, request_id(), write=True))
+
+    def state(self) -> SessionState:
+        """Reads the clock. May be called from any thread."""
+        return "closed" if self.closed.is_set() else self._session.state() if self._session else "idle"
+
+    def _report_state(self) -> None:
+        if (state := self.state()) != self._reported:
+            self._reported = state
+            self.observers.report(state)
+
+    async def check_health(self, timeout: float) -> Health:
+        try:
+            if self.state() in ("idle", "lost") and not self.stopping.is_set():
+                await self.session(now() + wire.seconds("timeout", timeout), self.stopping)
+        except Interrupted:
+            pass
+        except BatonError as error:
+            return self.health(error)
+        return self.health()
+
+    def health(self, error: BatonError | None = None) -> Health:
+        """Describes the current state. `error` is the reason why no session could be opened."""
+        state = self.state()
+        time_left = self._session.time_left() if self._session else 0.0
+        if state == "connected":
+            error = None
+        elif state != "at_risk" and self.stopping.is_set():
+            error = Closed("the client is closed")
+        elif error is None:
+            error = Unavailable(f"the session is {state.replace('_', ' ')}: {self.transport.describe_failures()}")
+        return Health(error is None, state, time_left, error)
 
     def is_current(self, entry: Entry) -> bool:
         """Returns whether an entry belongs to the current session, and is neither released nor lost."""
@@ -119,7 +154,10 @@ class Engine:
             if self._opening is None:
                 self._opening = opening = Signal()
                 try:
+                    # The previous session's timer may not have reported the loss yet.
+                    self._report_state()
                     self._session = await self._open(deadline, *until)
+                    self._report_state()
                     return self._session
                 finally:
                     self._opening = None
@@ -138,7 +176,7 @@ class Engine:
         self.ensure_open()
         if not opened.get("session") or not opened.get("safe_ms"):
             raise BatonError(f"the response to {request.path} describes no session: is the endpoint a Baton server?")
-        return Session(self.transport, self.spawn, opened, sent[-1], self.config.command_timeout)
+        return Session(self.transport, self.spawn, opened, sent[-1], self.config, self._report_state)
 
     async def acquire(
         self,
@@ -237,6 +275,7 @@ class Engine:
                 break
             await wait_any(min(deadline, now() + _SHUTDOWN_POLL))
         self.closed._set()
+        self._report_state()
         loss = Lost("the client was closed", "SESSION_EXPIRED")
         if running:
             names = ", ".join(sorted({work.name for work in running}))
@@ -267,11 +306,12 @@ class EngineRef:
 
     def __init__(self, config: Config) -> None:
         self._pid = os.getpid()
+        self.observers = Observers(config.hooks)
         # Inherited engines are kept, because finalizing their tasks would act on the parent's event loop.
-        self._engines = [Engine(config)]
+        self._engines = [Engine(config, self.observers)]
 
     def __call__(self) -> Engine:
         if self._pid != os.getpid() and not self._engines[-1].closed.is_set():
             self._pid = os.getpid()
-            self._engines.append(Engine(self._engines[-1].config))
+            self._engines.append(Engine(self._engines[-1].config, self.observers))
         return self._engines[-1]

@@ -11,7 +11,10 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from typing import Any
 
 from ..errors import BatonError, Busy, Conflict, Invalid, Lost, Unavailable, Unsupported
+from ..hooks import Completion
+from ..records import SessionState
 from . import wire
+from .config import Config
 from .log import log
 from .supervisor import supervise
 from .timing import Interrupted, Signal, backoff, now, wait_any
@@ -44,6 +47,12 @@ class Tenure:
         self._enclosure = Enclosure(())
         self._error: Lost | None = None
         self._loss: Lost | None = None
+        # The end of the maximum hold time or of the job's time limit, and the loss that follows.
+        self.expiry = math.inf
+        self._overdue: Lost | None = None
+
+    def limit(self, seconds: float, overdue: Lost) -> None:
+        self._overdue, self.expiry = overdue, now() + seconds
 
     def depend_on(self, tenures: Iterable[Tenure]) -> None:
         self._enclosure = Enclosure(tenures)
@@ -65,7 +74,22 @@ class Tenure:
             self.lost._set()
 
     def loss(self) -> Lost | None:
-        return self._loss or (None if self.ended else self.session.error() or self._enclosure.loss())
+        if self._loss or self.ended:
+            return self._loss
+        overdue = self._overdue if self._overdue and now() >= self.expiry else None
+        return self.session.error() or self._enclosure.loss() or overdue
+
+    def deadline(self) -> float:
+        """Returns when the loss signal fires unless a renewal succeeds."""
+        outer = (tenure.deadline() for tenure in self._enclosure.tenures if not tenure.ended)
+        return min(self.session._deadline, self.expiry, *outer)
+
+    def time_left(self) -> float:
+        try:
+            self.check()
+        except Lost:
+            return 0.0
+        return max(self.deadline() - now(), 0.0)
 
     def error(self) -> Lost | None:
         """Returns a new exception for a loss or dismissal that came while the application relied on the tenure."""
@@ -147,6 +171,10 @@ class Entry(Tenure):
         # Whether a call of this client is ending the hold, or has ended it. The server reports that as a loss.
         self.surrendered = False
         self._withheld: Lost | None = None
+        # Whether the client has released the hold under its work, after the maximum hold time.
+        self.evicted = False
+        # Reports the end of the hold to the hooks.
+        self.completion: Completion | None = None
 
     def check(self) -> None:
         super().check()
@@ -209,16 +237,31 @@ class Entry(Tenure):
 class Session:
     """Renews one lease, follows the status of its holds, and releases them."""
 
-    def __init__(self, transport: Transport, spawn: Spawn, opened: Json, sent: float, command_timeout: float) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        spawn: Spawn,
+        opened: Json,
+        sent: float,
+        config: Config,
+        report_state: Callable[[], None],
+    ) -> None:
         self.id = str(opened.get("session", 0))
         self.ended = Signal()
         # One signal for each job poll in progress. Its waiters resume after that poll has added its claims.
         self.polls: set[Signal] = set()
         self._transport = transport
         self._spawn = spawn
-        self._command_timeout = command_timeout
+        self._command_timeout = config.command_timeout
+        self._report_state = report_state
         self._ttl = int(opened.get("ttl_ms", 0)) / 1000
-        self._deadline = sent + int(opened.get("safe_ms", 0)) / 1000
+        self._max_safe = self._ttl - min(config.stop_margin, self._ttl / 2) if config.stop_margin else math.inf
+        self._deadline = self._at_risk = -math.inf
+        self._extended = Signal()
+        safe = self._extend(sent, opened)
+        # Time between the deadline and the earliest expiry on the server.
+        self.stop_margin = self._ttl - safe
+        self._interval = self._ttl / 3 * safe / (int(opened["safe_ms"]) / 1000)
         self._pid = os.getpid()
         self._error: Lost | None = None
         self._last_id = 0
@@ -263,12 +306,27 @@ class Session:
             self._error = Lost("the session was not renewed before its deadline", "RENEWAL_FAILED")
         return self._error
 
+    def state(self) -> SessionState:
+        return "lost" if self.error() else "at_risk" if now() >= self._at_risk else "connected"
+
+    def time_left(self) -> float:
+        return 0.0 if self.error() else max(self._deadline - now(), 0.0)
+
+    def _extend(self, sent: float, response: Json) -> float:
+        """Applies the response to an attempt to open or renew, and returns the safe time."""
+        safe = min(int(response.get("safe_ms", 0)) / 1000, self._max_safe)
+        self._deadline = max(self._deadline, sent + safe)
+        self._at_risk = max(self._at_risk, sent + safe / 2)
+        self._extended._pulse()
+        return safe
+
     def end(self, error: Lost) -> None:
         self._error = error = self._error or error
         for tenure in [*self._entries.values(), *self._claims.values()]:
             if not tenure.ended:
                 tenure.lose(error)
         self.ended._set()
+        self._report_state()
 
     def note(self, error: BatonError) -> None:
         """Ends the session if a response says that it has expired."""
@@ -360,6 +418,24 @@ class Session:
             await wait_any(now() + CLEANUP_TIMEOUT, delivery, self.ended)
             raise
 
+    def limit_hold(self, entry: Entry, name: str, max_hold: float) -> None:
+        """Signals the loss after the maximum hold time, and releases one stop margin later, even under hung work."""
+        overdue = Lost(f"{name} exceeded its maximum hold time of {max_hold:g} s", "TIME_LIMIT")
+
+        async def enforce() -> None:
+            while now() < entry.expiry:
+                if await wait_any(min(entry.expiry, now() + _CLOCK_INTERVAL), entry.released):
+                    return
+            if not entry.ended:
+                entry.lose(overdue)
+                log.warning("%s, and is released within %g s", overdue, self.stop_margin)
+            if not await entry.released.wait(self.stop_margin):
+                entry.evicted = True
+                await self.release(entry)
+
+        entry.limit(max_hold, overdue)
+        self._run("hold timer", enforce)
+
     async def _deliver(self, entry: Entry) -> None:
         if await self._send_release(entry, report=not entry.surrendered) or self.error():
             return
@@ -398,7 +474,9 @@ class Session:
     async def _keep_deadline(self) -> None:
         """Signals the loss at the deadline, and closes the session once no work relies on it."""
         while not (error := self.error()):
-            await wait_any(min(self._deadline, now() + _CLOCK_INTERVAL), self.ended)
+            due = self._at_risk if now() < self._at_risk else self._deadline
+            self._report_state()
+            await wait_any(min(due, now() + _CLOCK_INTERVAL), self.ended, self._extended)
         self.end(error)
         if error.code == "RENEWAL_FAILED":
             log.warning("session %s is lost: %s", self.id, self._transport.describe_failures())
@@ -407,7 +485,7 @@ class Session:
             await self.close(self._command_timeout)
 
     async def _renew(self, renewed: float) -> None:
-        sent, due = renewed, renewed + self._ttl / 3
+        sent, due = renewed, renewed + self._interval
 
         def on_send() -> None:
             nonlocal sent
@@ -433,8 +511,8 @@ class Session:
                 due = now() + self._ttl / 20
                 continue
             if not self.error():
-                self._deadline = max(self._deadline, sent + int(response.get("safe_ms", 0)) / 1000)
-            due = sent + self._ttl / 3
+                self._extend(sent, response)
+            due = sent + self._interval
 
     async def _watch(self) -> None:
         failures = 0

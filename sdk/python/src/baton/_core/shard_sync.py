@@ -45,6 +45,9 @@ class Ownership(Entry):
             self._expired = True
         return Lost("the ownership was not extended before its deadline", "RENEWAL_FAILED") if self._expired else None
 
+    def deadline(self) -> float:
+        return min(super().deadline(), self._deadline)
+
     def signal_loss(self) -> None:
         if not self.ended and (error := self.error()):
             self.lose(error)

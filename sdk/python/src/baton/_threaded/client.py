@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core.config import Options
 from ..aio._shards import ShardConfig
-from ..records import Capabilities
+from ..errors import Closed
+from ..records import Capabilities, Health, SessionState
 from .jobs import Queue
 from .locks import Election, Lock, Once, ReadWriteLock, Semaphore
 from .recipes import Barrier, Counter, Group, Keys, Latch, RateLimiter, Service, View
@@ -29,7 +30,10 @@ class Client:
 
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         self._inner = aio.Client(endpoints, **options)
-        self._run = Runner()
+        self._run = run = Runner()
+        observers = self._inner._engine.observers
+        observers.to_listeners = lambda call: run.loop.report(run.loop.listeners, call)
+        observers.to_hooks = lambda call: run.loop.report(run.loop.hooks, call)
         self.kv: Keys = Keys(self._run, self._inner.kv)
         """The key-value store."""
 
@@ -59,23 +63,62 @@ class Client:
         if self._run.clean_up(close):
             loop.join()
 
-    def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
-        """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""
-        return Lock(self._run, self._inner.lock(name, timeout=timeout, also=also, value=value))
+    @property
+    def state(self) -> SessionState:
+        """The state of the session. Reads the clock and does no IO."""
+        return self._inner.state
 
-    def rlock(self, name: str, *, timeout: float | None = None, value: str = "") -> Lock:
+    def on_state(self, listener: Callable[[SessionState], object]) -> Callable[[], None]:
+        """Passes each later state to `listener`, on the listeners' thread. Returns a function that unsubscribes."""
+        return self._inner.on_state(listener)
+
+    def health(self, timeout: float = 2) -> Health:
+        """Checks the session and returns any error. Does no IO while a session lives, and otherwise opens one."""
+        try:
+            return self._run(lambda: self._inner.health(timeout))
+        except Closed as error:
+            return self._inner._engine().health(error)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        also: Iterable[str] = (),
+        value: str = "",
+        max_hold: float | None = None,
+    ) -> Lock:
+        """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none.
+
+        A hold is lost `max_hold` seconds after its grant, and released one stop margin later, even under its work.
+        """
+        return Lock(self._run, self._inner.lock(name, timeout=timeout, also=also, value=value, max_hold=max_hold))
+
+    def rlock(self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None) -> Lock:
         """Returns an exclusive lock that its holder can acquire again through the same object."""
-        return Lock(self._run, self._inner.rlock(name, timeout=timeout, value=value))
+        return Lock(self._run, self._inner.rlock(name, timeout=timeout, value=value, max_hold=max_hold))
 
-    def rwlock(self, name: str, *, timeout: float | None = None, value: str = "") -> ReadWriteLock:
+    def rwlock(
+        self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None
+    ) -> ReadWriteLock:
         """Returns a lock with a shared `read` mode and an exclusive `write` mode."""
-        return ReadWriteLock(self._run, self._inner.rwlock(name, timeout=timeout, value=value))
+        return ReadWriteLock(self._run, self._inner.rwlock(name, timeout=timeout, value=value, max_hold=max_hold))
 
     def semaphore(
-        self, name: str, limit: int, *, permits: int = 1, timeout: float | None = None, value: str = ""
+        self,
+        name: str,
+        limit: int,
+        *,
+        permits: int = 1,
+        timeout: float | None = None,
+        value: str = "",
+        max_hold: float | None = None,
     ) -> Semaphore:
         """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
-        return Semaphore(self._run, self._inner.semaphore(name, limit, permits=permits, timeout=timeout, value=value))
+        return Semaphore(
+            self._run,
+            self._inner.semaphore(name, limit, permits=permits, timeout=timeout, value=value, max_hold=max_hold),
+        )
 
     def election(self, name: str) -> Election:
         """Returns an election."""

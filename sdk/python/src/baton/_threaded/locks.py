@@ -40,6 +40,11 @@ class Hold:
     def __repr__(self) -> str:
         return repr(self._inner)
 
+    @property
+    def time_left(self) -> float:
+        """Seconds until `lost` fires unless a renewal succeeds, capped by any `max_hold`. 0 once lost or ended."""
+        return self._inner.time_left
+
     def check(self) -> None:
         """Raises `Lost` unless the hold is still safe. Reads the clock and does no IO."""
         self._inner.check()
@@ -102,8 +107,8 @@ class Lock:
         try:
             entry = self._run(lambda: claimant.take(ticket, claimant.timeout))
             return Hold(self._run, aio.Hold(claimant, ticket, entry))
-        except BaseException:
-            self._undo(ticket)
+        except BaseException as raised:
+            self._undo(ticket, raised)
             raise
 
     def __exit__(
@@ -111,10 +116,10 @@ class Lock:
     ) -> None:
         picked: list[Ticket] = []
         try:
-            error = self._give_back(picked, block=True)
+            error = self._give_back(picked, raised, block=True)
         except BaseException:
             if not picked:
-                self._give_back(picked, block=True)
+                self._give_back(picked, raised, block=True)
             raise
         if error and raised is None:
             raise error
@@ -130,8 +135,8 @@ class Lock:
             return True
         except Busy:
             return False
-        except BaseException:
-            self._undo(ticket)
+        except BaseException as raised:
+            self._undo(ticket, raised)
             raise
 
     def release(self) -> None:
@@ -163,16 +168,16 @@ class Lock:
         """Fires `release_requested` for the holders, and returns how many were asked."""
         return self._run(lambda: self._inner.ask_to_release(reason))
 
-    def _undo(self, ticket: Ticket) -> Lost | None:
-        return self._run(lambda: self._claimant.give_back(ticket)) if ticket.entry else None
+    def _undo(self, ticket: Ticket, raised: BaseException | None = None) -> Lost | None:
+        return self._run(lambda: self._claimant.give_back(ticket, raised)) if ticket.entry else None
 
-    def _give_back(self, picked: list[Ticket], *, block: bool) -> Lost | None:
+    def _give_back(self, picked: list[Ticket], raised: BaseException | None = None, *, block: bool) -> Lost | None:
         """Releases one acquisition. `picked` tells an interrupted caller whether the release has begun."""
         owner = threading.get_ident()
 
         async def give_back() -> Lost | None:
             picked.append(self._claimant.pick(owner, block=block))
-            return await self._claimant.give_back(picked[0])
+            return await self._claimant.give_back(picked[0], raised)
 
         return self._run.clean_up(give_back)
 
@@ -213,21 +218,31 @@ class Election:
         self._run = run
         self._inner = inner
 
-    def campaign(self, value: str = "", *, timeout: float | None = None, priority: int | None = None) -> Lock:
+    def campaign(
+        self,
+        value: str = "",
+        *,
+        timeout: float | None = None,
+        priority: int | None = None,
+        max_hold: float | None = None,
+    ) -> Lock:
         """Returns a lock that stands for one term as the leader. Releasing it resigns.
 
         `priority` ranges from 0 (elected first) to 65535. Candidates without one are elected before all others.
+        `max_hold` limits the term, as for `Client.lock`.
         """
-        return Lock(self._run, self._inner.campaign(value, timeout=timeout, priority=priority))
+        return Lock(self._run, self._inner.campaign(value, timeout=timeout, priority=priority, max_hold=max_hold))
 
-    def run(self, lead: Callable[[Hold], T], value: str = "", *, priority: int | None = None) -> T | None:
+    def run(
+        self, lead: Callable[[Hold], T], value: str = "", *, priority: int | None = None, max_hold: float | None = None
+    ) -> T | None:
         """Calls `lead` as the leader, in this thread. After a loss, the next campaign starts once `lead` has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
         """
         if inspect.iscoroutinefunction(lead):
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
-        lock = self.campaign(value, priority=priority)
+        lock = self.campaign(value, priority=priority, max_hold=max_hold)
         while True:
             ticket = Ticket.for_candidate(threading.get_ident())
             try:
@@ -241,21 +256,28 @@ class Election:
             except BatonError as error:
                 if not self._run(functools.partial(recover, lock._claimant, ticket, error)):
                     raise
-            except BaseException:
-                lock._undo(ticket)
+            except BaseException as raised:
+                lock._undo(ticket, raised)
                 raise
 
     def candidate(
-        self, value: str = "", *, priority: int | None = None, on_change: Callable[[bool], object] | None = None
+        self,
+        value: str = "",
+        *,
+        priority: int | None = None,
+        max_hold: float | None = None,
+        on_change: Callable[[bool], object] | None = None,
     ) -> Candidate:
         """Starts a background candidate. `on_change` gets each change of `is_leader`, on the callback thread."""
-        listener, callbacks = check_listener(on_change), self._run.loop.callbacks
+        listener, callbacks = check_listener("on_change", on_change), self._run.loop.callbacks
 
         def notify(is_leader: bool) -> None:
             if listener:
                 callbacks.submit(functools.partial(listener, is_leader))
 
-        return Candidate(self._run, self._inner.candidate(value, priority=priority, on_change=notify))
+        return Candidate(
+            self._run, self._inner.candidate(value, priority=priority, max_hold=max_hold, on_change=notify)
+        )
 
     def status(self) -> LockStatus:
         """Returns the leader as the holder, and the other candidates in order of succession."""

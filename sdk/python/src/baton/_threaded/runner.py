@@ -122,7 +122,11 @@ class _Loop:
 
     def __init__(self) -> None:
         self.callbacks = Threads("baton-callbacks", 1)
-        self.pools = {self.callbacks}
+        # Separate threads, so that a slow listener delays no loss callback and distorts no hook's timing.
+        self.listeners = Threads("baton-listeners", 1)
+        self.hooks = Threads("baton-hooks", 1)
+        self._own_pools = (self.callbacks, self.listeners, self.hooks)
+        self.pools = set(self._own_pools)
         self.stopped = False
         self._started = False
         self._mutex = threading.RLock()
@@ -176,6 +180,13 @@ class _Loop:
     def is_current(self) -> bool:
         return self._thread is threading.current_thread()
 
+    def report(self, pool: Threads, call: Callable[[], object]) -> None:
+        """Calls a listener or a hook. After close(), operations run in their caller's thread, and so does the call."""
+        if self.is_current():
+            pool.submit(call)
+        else:
+            call()
+
     def stop(self) -> None:
         """Lets the threads exit after the calls in progress."""
         with self._mutex:
@@ -185,6 +196,9 @@ class _Loop:
     def join(self) -> None:
         if self._thread:
             self._thread.join()
+        # A listener and a callback that both call close() must not wait for each other.
+        if threading.current_thread() in (*self.listeners._threads, *self.hooks._threads):
+            return
         for pool in list(self.pools):
             pool.join()
 
@@ -204,7 +218,8 @@ class _Loop:
                 if green.is_patched():
                     raise
         loop.close()
-        self.callbacks.shut_down()
+        for pool in self._own_pools:
+            pool.shut_down()
 
     async def _main(self) -> None:
         await self._stop.wait()

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from .._core import wire
 from .._core.claimant import Claimant
 from .._core.config import Options, load
 from .._core.engine import EngineRef
-from ..records import Capabilities
+from ..records import Capabilities, Health, SessionState
 from ._caller import calling_task
-from ._election import Election
+from ._election import Election, check_listener
 from ._keys import Keys
 from ._locks import Lock, ReadWriteLock, Semaphore
 from ._once import Once
@@ -53,24 +53,58 @@ class Client:
         """
         await self._engine().close(calling_task())
 
-    def lock(self, name: str, *, timeout: float | None = None, also: Iterable[str] = (), value: str = "") -> Lock:
-        """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none."""
-        return Lock(Claimant(self._engine, {"lock": name, "also": wire.many("also", also), "value": value}, timeout))
+    @property
+    def state(self) -> SessionState:
+        """The state of the session. Reads the clock and does no IO."""
+        return self._engine().state()
 
-    def rlock(self, name: str, *, timeout: float | None = None, value: str = "") -> Lock:
+    def on_state(self, listener: Callable[[SessionState], object]) -> Callable[[], None]:
+        """Passes each later state to a plain function, on the event loop. Returns a function that unsubscribes."""
+        return self._engine.observers.subscribe(check_listener("listener", listener))
+
+    async def health(self, timeout: float = 2) -> Health:
+        """Checks the session and returns any error. Does no IO while a session lives, and otherwise opens one."""
+        return await self._engine().check_health(timeout)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        also: Iterable[str] = (),
+        value: str = "",
+        max_hold: float | None = None,
+    ) -> Lock:
+        """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none.
+
+        A hold is lost `max_hold` seconds after its grant, and released one stop margin later, even under its work.
+        """
+        body = {"lock": name, "also": wire.many("also", also), "value": value}
+        return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold))
+
+    def rlock(self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None) -> Lock:
         """Returns an exclusive lock that its holder can acquire again through the same object."""
-        return Lock(Claimant(self._engine, {"lock": name, "value": value}, timeout, reentrant=True))
+        return Lock(Claimant(self._engine, {"lock": name, "value": value}, timeout, reentrant=True, max_hold=max_hold))
 
-    def rwlock(self, name: str, *, timeout: float | None = None, value: str = "") -> ReadWriteLock:
+    def rwlock(
+        self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None
+    ) -> ReadWriteLock:
         """Returns a lock with a shared `read` mode and an exclusive `write` mode."""
-        return ReadWriteLock(self._engine, name, timeout, value)
+        return ReadWriteLock(self._engine, name, timeout, value, max_hold)
 
     def semaphore(
-        self, name: str, limit: int, *, permits: int = 1, timeout: float | None = None, value: str = ""
+        self,
+        name: str,
+        limit: int,
+        *,
+        permits: int = 1,
+        timeout: float | None = None,
+        value: str = "",
+        max_hold: float | None = None,
     ) -> Semaphore:
         """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
         body = {"semaphore": name, "limit": wire.count("limit", limit), "permits": wire.count("permits", permits)}
-        return Semaphore(Claimant(self._engine, {**body, "value": value}, timeout))
+        return Semaphore(Claimant(self._engine, {**body, "value": value}, timeout, max_hold=max_hold))
 
     def election(self, name: str) -> Election:
         """Returns an election."""

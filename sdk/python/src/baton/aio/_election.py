@@ -35,26 +35,39 @@ class Election:
         self._engine = engine
         self._name = name
 
-    def campaign(self, value: str = "", *, timeout: float | None = None, priority: int | None = None) -> Lock:
+    def campaign(
+        self,
+        value: str = "",
+        *,
+        timeout: float | None = None,
+        priority: int | None = None,
+        max_hold: float | None = None,
+    ) -> Lock:
         """Returns a lock that stands for one term as the leader. Releasing it resigns.
 
         `priority` ranges from 0 (elected first) to 65535. Candidates without one are elected before all others.
+        `max_hold` limits the term, as for `Client.lock`.
         """
         body: Json = {"election": self._name, "value": value}
         if priority is not None:
             if not isinstance(priority, int) or not 0 <= priority <= 65535:
                 raise Invalid(f"invalid priority {priority!r}: expected an integer from 0 to 65535")
             body["priority"] = priority
-        return Lock(Claimant(self._engine, body, timeout))
+        return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold))
 
     async def run(
-        self, lead: Callable[[Hold], Awaitable[T]], value: str = "", *, priority: int | None = None
+        self,
+        lead: Callable[[Hold], Awaitable[T]],
+        value: str = "",
+        *,
+        priority: int | None = None,
+        max_hold: float | None = None,
     ) -> T | None:
         """Calls `lead` as the leader. A loss cancels `lead`, and the next campaign starts once it has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
         """
-        claimant = self.campaign(value, priority=priority)._claimant
+        claimant = self.campaign(value, priority=priority, max_hold=max_hold)._claimant
         while hold := await win(claimant, Ticket.for_candidate(asyncio.current_task())):
             block = Block(hold)
             try:
@@ -72,10 +85,15 @@ class Election:
         return None
 
     def candidate(
-        self, value: str = "", *, priority: int | None = None, on_change: Callable[[bool], object] | None = None
+        self,
+        value: str = "",
+        *,
+        priority: int | None = None,
+        max_hold: float | None = None,
+        on_change: Callable[[bool], object] | None = None,
     ) -> Candidate:
         """Returns a background candidate. `on_change` is a plain function that gets each change of `is_leader`."""
-        return Candidate(self.campaign(value, priority=priority)._claimant, on_change)
+        return Candidate(self.campaign(value, priority=priority, max_hold=max_hold)._claimant, on_change)
 
     async def status(self) -> LockStatus:
         """Returns the leader as the holder, and the other candidates in order of succession."""
@@ -101,7 +119,7 @@ class Candidate:
 
     def __init__(self, claimant: Claimant, on_change: Callable[[bool], object] | None) -> None:
         self._claimant = claimant
-        self._on_change = check_listener(on_change)
+        self._on_change = check_listener("on_change", on_change)
         # The engine that runs the campaign. A forked child has another.
         self._engine: Engine | None = None
         self._term: Hold | None = None
@@ -188,9 +206,16 @@ class Candidate:
                 self._change(term, context)
                 self._elected._pulse()
                 await wait_any(math.inf, term.lost, term._entry.released)
-            finally:
                 self._change(None, context)
-                await self._claimant.give_back(term._ticket)
+                if (loss := term._entry.loss()) and loss.code in ("RENEWAL_FAILED", "TIME_LIMIT"):
+                    # The server may still count the term as held, and the leader's work needs time to stop.
+                    await term._entry.released.wait(term._entry.session.stop_margin)
+            finally:
+                if self._term:
+                    self._change(None, context)
+                await self._claimant.give_back(
+                    term._ticket, asyncio.CancelledError() if self._stopping.is_set() else None
+                )
 
     def _change(self, term: Hold | None, context: contextvars.Context) -> None:
         self._term = term
@@ -202,10 +227,10 @@ class Candidate:
                 log.exception("the listener of the candidate in %s failed", self._claimant)
 
 
-def check_listener(on_change: Callable[[bool], object] | None) -> Callable[[bool], object] | None:
-    if on_change is not None and (not callable(on_change) or inspect.iscoroutinefunction(on_change)):
-        raise Invalid(f"invalid on_change {on_change!r}: expected a plain function")
-    return on_change
+def check_listener(name: str, listener: T) -> T:
+    if listener is not None and (not callable(listener) or inspect.iscoroutinefunction(listener)):
+        raise Invalid(f"invalid {name} {listener!r}: expected a plain function")
+    return listener
 
 
 async def win(claimant: Claimant, ticket: Ticket) -> Hold | None:
@@ -227,7 +252,7 @@ async def win(claimant: Claimant, ticket: Ticket) -> Hold | None:
 
 async def recover(claimant: Claimant, ticket: Ticket, error: BatonError) -> bool:
     """Ends a term whose callback has failed. Returns whether the candidate campaigns again."""
-    lost = await claimant.give_back(ticket) or (ticket.entry and ticket.entry.error())
+    lost = await claimant.give_back(ticket, error) or (ticket.entry and ticket.entry.error())
     if not isinstance(error, (Unavailable, OutcomeUnknown)):
         return bool(lost) and isinstance(error, Lost)
     log.warning("campaigning again in %s: %s", claimant, error)

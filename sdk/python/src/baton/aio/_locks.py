@@ -39,6 +39,11 @@ class Hold:
     def __repr__(self) -> str:
         return f"<hold of {self._claimant} with token {self.token}>"
 
+    @property
+    def time_left(self) -> float:
+        """Seconds until `lost` fires unless a renewal succeeds, capped by any `max_hold`. 0 once lost or ended."""
+        return self._entry.time_left()
+
     def check(self) -> None:
         """Raises `Lost` unless the hold is still safe. Reads the clock and does no IO."""
         self._entry.check()
@@ -157,7 +162,7 @@ class Block:
         elif ours:
             # Without a count of the requests, assume that a lost enclosing block has cancelled the task as well.
             ours = not any(entry.lost.is_set() for entry in self._hold._ticket.parents())
-        error = await claimant.give_back(self._hold._ticket)
+        error = await claimant.give_back(self._hold._ticket, raised)
         if error and (raised is None or (ours and isinstance(raised, asyncio.CancelledError))):
             raise error from None
 
@@ -213,7 +218,9 @@ class Lock:
     async def status(self) -> LockStatus:
         """Returns the holders and waiters of all clients."""
         line = await self._claimant.engine().read("/v1/line", {self._claimant.kind: self._claimant.name})
-        places = [*line.get("places", ()), *line.get("candidates", ())]
+        places = [
+            each for each in (*line.get("places", ()), *line.get("candidates", ())) if not each.get("foreign_key")
+        ]
         return LockStatus(
             [_participant(place) for place in places if place.get("holds")],
             [_participant(place) for place in places if not place.get("holds")],
@@ -238,9 +245,11 @@ class Semaphore(Lock):
 class ReadWriteLock:
     """A FIFO lock with a shared and an exclusive mode."""
 
-    def __init__(self, engine: EngineRef, name: str, timeout: float | None, value: str) -> None:
-        self.read = Lock(Claimant(engine, {"lock": name, "value": value, "read": True}, timeout))
-        self.write = Lock(Claimant(engine, {"lock": name, "value": value}, timeout))
+    def __init__(
+        self, engine: EngineRef, name: str, timeout: float | None, value: str, max_hold: float | None = None
+    ) -> None:
+        self.read = Lock(Claimant(engine, {"lock": name, "value": value, "read": True}, timeout, max_hold=max_hold))
+        self.write = Lock(Claimant(engine, {"lock": name, "value": value}, timeout, max_hold=max_hold))
 
 
 def hold_of(claimant: Claimant, owner: object) -> Hold:

@@ -44,6 +44,11 @@ class Shard:
     def __repr__(self) -> str:
         return f"<shard {self.id!r} with token {self.token}>"
 
+    @property
+    def time_left(self) -> float:
+        """Seconds until `lost` fires unless a renewal succeeds, capped by any enclosing limit. 0 once lost or ended."""
+        return self._ownership.time_left()
+
     def check(self) -> None:
         """Raises `Lost` if the ownership is unsafe, or `Handoff` if the shard must move. Does no IO."""
         self._ownership.check()

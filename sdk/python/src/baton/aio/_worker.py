@@ -18,6 +18,7 @@ from .._core.transport import Request, request_id
 from .._core.wire import Json
 from .._core.work import current_enclosure, open_blocks
 from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, Lost, Unsupported
+from ..hooks import Operation, Outcome
 from ..records import Data
 
 _POLL_WAIT = 25
@@ -54,6 +55,7 @@ class BaseJob:
         self._message = message
         self._claim = claim
         self._results: dict[str, Json] = {}
+        self._raised: BaseException | None = None
         self.id: str = message["id"]
         self.token: int = claim.token
         """Fencing token of the claim."""
@@ -75,6 +77,11 @@ class BaseJob:
     def json(self) -> Any:
         """Parses the payload as JSON."""
         return json.loads(self.data)
+
+    @property
+    def time_left(self) -> float:
+        """Seconds until `lost` fires unless a renewal succeeds, capped by the time limit. 0 once lost or ended."""
+        return self._claim.time_left()
 
     def check(self) -> None:
         """Raises `Lost` if the handler should stop: after a loss, the time limit, or a stopping worker's grace."""
@@ -260,28 +267,42 @@ class Worker:
             await self._settle(session, "return", message["id"], int(message["fencing_token"]), {})
 
     async def _process(self, job: Job) -> None:
-        claim = job._claim
+        claim, observers = job._claim, self._engine().observers
+        end = observers.start(Operation("job", "queue", self._queue, job.token, job.id)) if observers.hooks else None
+        result: tuple[Outcome, BaseException | None] = "cancelled", None
         try:
             outcome: tuple[str, Json] | None = "return", {}
             if not self._stopping.is_set() and not claim.error():
                 with self._engine().handling(self, f"job {job.id} of queue {self._queue!r}", claim):
                     outcome = await self._handle(job)
             claim.end()
-            if outcome:
-                await self._settle(claim.session, outcome[0], job.id, job.token, outcome[1])
+            refusal = await self._settle(claim.session, outcome[0], job.id, job.token, outcome[1]) if outcome else None
+            if end:
+                result = self._result(job, outcome[0] if outcome else "", refusal)
         finally:
             claim.session.remove_claim(self._queue, job.id, job.token)
+            if end:
+                end(*result)
+
+    def _result(self, job: Job, verb: str, refusal: BatonError | None) -> tuple[Outcome, BaseException | None]:
+        """Classifies a settled attempt for the hooks."""
+        if verb == "acknowledge":
+            return "ok" if refusal is None else "lost" if isinstance(refusal, Lost) else "error", refusal
+        if verb == "fail" and not job._claim.loss():
+            return "error", job._raised
+        lost = (not verb or job._claim.loss()) and not self._engine().closed.is_set()
+        return "lost" if lost else "cancelled", job._claim.error()
 
     async def _handle(self, job: Job) -> tuple[str, Json] | None:
         """Runs the handler. Returns the call that reports its outcome, or None if the claim is gone."""
         claim = job._claim
         limit = self._time_limit or int((self._policy or {}).get("time_limit_ms", 0)) / 1000 or math.inf
-        expiry = now() + limit
         overdue = Lost(f"the job exceeded its time limit of {limit:g} s", "TIME_LIMIT")
+        claim.limit(limit, overdue)
         dismissed = Lost("the worker is stopping", "CLAIM_ENDED")
         handler = asyncio.ensure_future(self._call(job))
         try:
-            if not await wait_any(expiry, handler, claim.lost, self._grace_over):
+            if not await wait_any(claim.expiry, handler, claim.lost, self._grace_over):
                 claim.lose(overdue)
         finally:
             if not handler.done():
@@ -302,6 +323,7 @@ class Worker:
             return "return", {}
         if raised is None:
             return "acknowledge", {"results": list(job._results.values())}
+        job._raised = raised
         self._report(raised)
         return "fail", self._failure(raised)
 
@@ -321,7 +343,7 @@ class Worker:
             body["retry_ms"] = wire.millis("retry_in", raised.retry_in)
         return body
 
-    async def _settle(self, session: Session, verb: str, job_id: str, token: int, fields: Json) -> None:
+    async def _settle(self, session: Session, verb: str, job_id: str, token: int, fields: Json) -> BatonError | None:
         body = {"queue": self._queue, "id": job_id, "fencing_token": str(token), **fields}
         try:
             await self._deliver(session, f"/v1/queue/{verb}", body, request_id())
@@ -330,6 +352,8 @@ class Worker:
             # Results can be refused, for example by a quota or a write guard. The job must not stay claimed.
             if verb == "acknowledge" and not session.error() and (fields["results"] or not isinstance(error, Lost)):
                 await self._settle(session, "fail", job_id, token, self._failure(error))
+            return error
+        return None
 
     async def _deliver(self, session: Session, path: str, body: Json, headers: dict[str, str]) -> Json:
         """Retries a call until the server decides it or the session ends."""
