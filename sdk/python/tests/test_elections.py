@@ -52,6 +52,18 @@ def test_a_nested_candidate_ends_with_the_enclosing_hold(baton_server, client, n
         started[0].wait_for_leadership(PATIENCE)
 
 
+def test_a_service_of_the_same_name_is_not_a_leader(client, name):
+    with client.service(name).register("host:1"):
+        assert client.election(name).leader() is None
+
+
+def test_status_omits_foreign_keys(client, name):
+    with client.election(name).campaign() as term:
+        client.kv.put(f"{name}/foreign", "x")
+        status = client.election(name).status()
+    assert [each.token for each in status.holders + status.waiters] == [term.token]
+
+
 def test_an_old_server_does_not_support_priorities(proxy, name):
     proxy.rules["/v1/session/acquire"] = lambda _: refusal("INVALID_ARGUMENT", 'unknown field "priority"')
     with baton.Client(proxy.endpoint) as client, pytest.raises(baton.Unsupported):
