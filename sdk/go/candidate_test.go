@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"testing"
+	"time"
 
 	"baton.example/baton"
 )
@@ -75,4 +76,34 @@ func TestAPriorityIsUnsupportedByAnOlderServer(t *testing.T) {
 	})
 	c := p.client(t, baton.Options{}).Election("e").Candidate(ctx, "me", nil, baton.CandidatePriority(1))
 	is(t, errorOf(c.WaitForLeadership(ctx)), baton.ErrUnsupported)
+}
+
+func TestACandidateKeepsItsSuccessorOutDuringTheStopMargin(t *testing.T) {
+	ctx, s := start(t)
+	const limit, margin = 100 * time.Millisecond, 1500 * time.Millisecond
+	changes, began := make(chan bool, 10), time.Now()
+	e := s.NewClient(baton.Options{StopMargin: margin}).Election("e")
+	e.Candidate(ctx, "me", func(isLeader bool) { changes <- isLeader }, baton.MaxHold(limit))
+	receive(t, changes)
+	must(s.Client.Election("e").Campaign(ctx, "successor"))(t)
+	equal(t, time.Since(began) >= limit+margin, true)
+}
+
+func TestACampaignWithAPriorityWaitsForAnUnconfirmedRelease(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	e := p.client(t, baton.Options{}).Election("e")
+	h := must(e.Campaign(ctx, "me", baton.CandidatePriority(1)))(t)
+	p.set("/v1/session/release", badGateway)
+	for _, call := range []func(context.Context){
+		func(ctx context.Context) { ok(t, h.Release(ctx)) },
+		func(ctx context.Context) { _, _ = e.Campaign(ctx, "me", baton.CandidatePriority(1)) },
+	} {
+		brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		call(brief)
+		cancel()
+	}
+	equal(t, p.count("/v1/session/acquire"), 1)
+	p.set("/v1/session/release", nil)
+	must(e.Campaign(ctx, "me", baton.CandidatePriority(1)))(t)
 }
