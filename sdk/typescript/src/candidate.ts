@@ -99,5 +99,8 @@ export class Candidate implements AsyncDisposable {
     await sleep(Infinity, [leadership.signal, ended.signal]);
     this.#term = undefined;
     this.#notify(false);
+    // The server may still count the term as held, and the leader's work needs the margin to stop.
+    const code = grant.loss()?.code;
+    if (code === "RENEWAL_FAILED" || code === "TIME_LIMIT") await sleep(grant.session.stopMargin, [ended.signal]);
   }
 }

@@ -59,6 +59,15 @@ test("a candidate campaigns again after a resignation and a loss", async (t) => 
   await assert.rejects(candidate.waitForLeadership(), Closed);
 });
 
+test("a candidate keeps its successor out during the stop margin", async (t) => {
+  const [name, began] = [unique(), performance.now()];
+  const elected = new Gate();
+  (await connect(t, { stopMargin: 1500 })).election(name).candidate("a", { maxHold: 100, onChange: elected.open });
+  await elected.opened;
+  await (await connect(t)).election(name).campaign("b");
+  assert.ok(performance.now() - began >= 1500);
+});
+
 test("a task runs once, even if its result is forgotten before a waiter's turn", async (t) => {
   const [name, started, finish, forgotten] = [unique(), new Gate(), new Gate(), new Gate()];
   let reads = 0;

@@ -82,6 +82,12 @@ public final class Candidate implements AutoCloseable {
         // The interrupt that signals the end of the term must not cut the listener's cleanup short.
         Thread.interrupted();
         Threads.shielded(() -> onChange.accept(false));
+        // The server may still count the term as held, and the leader's work needs the margin to stop.
+        LostException loss = leadership.knownLoss();
+        if (loss != null
+                && (loss.code() == LostException.Code.RENEWAL_FAILED || loss.code() == LostException.Code.TIME_LIMIT)) {
+            task.pause(leadership.session.stopMargin);
+        }
     }
 
     private void wakeWaiters() {
