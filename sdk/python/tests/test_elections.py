@@ -1,6 +1,7 @@
 """Background candidates, priorities and handover."""
 
 import queue
+import threading
 
 import pytest
 from support import PATIENCE, eventually, refusal, run_under
@@ -124,3 +125,30 @@ def test_a_handover_with_an_unknown_outcome_ends_the_leadership(proxy, name):
         with pytest.raises(baton.OutcomeUnknown):
             term.hand_over("b")
         assert term.lost.is_set()
+
+
+@pytest.mark.parametrize("from_listener", [False, True])
+@pytest.mark.parametrize("action", ["resign", "close", "close the client"])
+def test_a_term_is_released_after_its_listener_returns(client, other, name, action, from_listener):
+    started, leaders = threading.Event(), queue.Queue()
+
+    def end():
+        {"resign": candidate.resign, "close": candidate.close, "close the client": client.close}[action]()
+
+    def on_change(is_leader):
+        started.wait(PATIENCE)
+        if not is_leader:
+            leaders.put([other.election(name).leader() for _ in range(5)][-1])
+        elif from_listener and candidate.leadership.token == token:
+            end()
+
+    candidate = client.election(name).candidate(on_change=on_change)
+    token = candidate.wait_for_leadership(PATIENCE).token
+    rival = other.election(name).candidate()
+    successor(other.election(name))
+    started.set()
+    if not from_listener:
+        end()
+    assert leaders.get(timeout=PATIENCE).token == token
+    rival.wait_for_leadership(PATIENCE)
+    candidate.close()

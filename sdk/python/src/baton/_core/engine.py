@@ -238,8 +238,8 @@ class Engine:
                 raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")
 
-    async def close(self, caller: object) -> None:
-        """Shuts down. If the shutdown has to wait for a block that the caller is in, only begins it."""
+    async def close(self, caller: object, pool: object = None) -> None:
+        """Shuts down. If the shutdown has to wait for a block or `pool` that the caller is in, only begins it."""
         if self._shutdown is None:
             self.stopping._set()
             self._shutdown = asyncio.ensure_future(self._close())
@@ -247,7 +247,7 @@ class Engine:
         own = [*self._work.get(caller, ()), *filter(self._has, open_blocks())]
         for work in own:
             work.closing = True
-        if any(work.block for work in own):
+        if any(work.block for work in own) or (pool and any(work.pool is pool for work in self._running())):
             self._close_deferred = True
             return
         await wait_any(math.inf, self.shut_down, self._abandoned)

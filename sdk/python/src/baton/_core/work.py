@@ -27,6 +27,8 @@ class Work:
     # Both are set when the work begins.
     name: str
     tenure: Tenure
+    # The thread pool that must run a call before the work can end. Its thread cannot wait for the work.
+    pool: object = None
 
     def __init__(self, owner: object, *, block: bool, alive: Callable[[], bool] = lambda: True) -> None:
         # The thread or task, or the worker of a handler.

@@ -53,11 +53,12 @@ class Client:
         block, callback or handler, only begins the shutdown, which finishes when that work ends.
         """
         owner, loop = threading.get_ident(), self._run.loop
+        pool = loop.callbacks if loop.callbacks.is_current() else None
 
         async def close() -> bool:
             shut_down = self._inner._engine().shut_down
             shut_down._subscribe(loop.stop)
-            await self._inner._engine().close(owner)
+            await self._inner._engine().close(owner, pool)
             return shut_down.is_set()
 
         if self._run.clean_up(close):

@@ -12,7 +12,7 @@ from typing import TypeVar
 from .. import aio
 from .._core import wire
 from .._core.claimant import Ticket
-from ..aio._election import check_listener, recover, win
+from ..aio._election import recover, win
 from ..aio._locks import hold_of
 from ..errors import BatonError, Busy, Invalid, Lost
 from ..records import Data, Leader, LockStatus, Participant
@@ -268,16 +268,16 @@ class Election:
         max_hold: float | None = None,
         on_change: Callable[[bool], object] | None = None,
     ) -> Candidate:
-        """Starts a background candidate. `on_change` gets each change of `is_leader`, on the callback thread."""
-        listener, callbacks = check_listener("on_change", on_change), self._run.loop.callbacks
+        """Starts a background candidate. `on_change` gets each change of `is_leader`, on the callback thread.
 
-        def notify(is_leader: bool) -> None:
-            if listener:
-                callbacks.submit(functools.partial(listener, is_leader))
-
-        return Candidate(
-            self._run, self._inner.candidate(value, priority=priority, max_hold=max_hold, on_change=notify)
-        )
+        `on_change(False)` is running work: the candidate releases the term only after it has returned, and
+        `Client.close` waits for it up to the close timeout. On the callback thread, `resign` and both `close` methods
+        return without waiting for the release.
+        """
+        inner = self._inner.candidate(value, priority=priority, max_hold=max_hold, on_change=on_change)
+        if on_change:
+            inner._pool, inner._dispatch = self._run.loop.callbacks, self._run.loop.call_back
+        return Candidate(self._run, inner)
 
     def status(self) -> LockStatus:
         """Returns the leader as the holder, and the other candidates in order of succession."""
@@ -321,11 +321,15 @@ class Candidate:
 
     def resign(self) -> None:
         """Ends the current term, if any. The candidate then campaigns again."""
-        self._run.clean_up(self._inner.resign)
+        self._run.clean_up(functools.partial(self._inner._resign, wait=self._can_wait()))
 
     def close(self) -> None:
         """Resigns and stops campaigning. Idempotent."""
-        self._run.clean_up(self._inner.close)
+        self._run.clean_up(functools.partial(self._inner._close, wait=self._can_wait()))
+
+    def _can_wait(self) -> bool:
+        """Returns False on the listener's thread, which the release waits for."""
+        return not (self._inner._pool and self._run.loop.callbacks.is_current())
 
     def __enter__(self) -> Candidate:
         return self

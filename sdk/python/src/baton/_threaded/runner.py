@@ -70,6 +70,9 @@ class Threads:
             self._threads.append(thread)
         self._queue.put(work)
 
+    def is_current(self) -> bool:
+        return threading.current_thread() in self._threads
+
     def shut_down(self) -> None:
         """Lets the threads exit after the queued calls."""
         for _ in self._threads:
@@ -186,6 +189,11 @@ class _Loop:
             pool.submit(call)
         else:
             call()
+
+    def call_back(self, call: Callable[[], None], done: timing.Signal) -> None:
+        """Queues a call for the callback thread, and fires `done` when it has ended."""
+        self.callbacks.submit(call)
+        self.callbacks.submit(lambda: self.post(done._set))
 
     def stop(self) -> None:
         """Lets the threads exit after the calls in progress."""

@@ -92,7 +92,10 @@ class Election:
         max_hold: float | None = None,
         on_change: Callable[[bool], object] | None = None,
     ) -> Candidate:
-        """Returns a background candidate. `on_change` is a plain function that gets each change of `is_leader`."""
+        """Returns a background candidate. `on_change` is a plain function that gets each change of `is_leader`.
+
+        The candidate releases a term only after `on_change(False)` has returned.
+        """
         return Candidate(self.campaign(value, priority=priority, max_hold=max_hold)._claimant, on_change)
 
     async def status(self) -> LockStatus:
@@ -127,11 +130,18 @@ class Candidate:
         self._elected = Signal()
         self._stopping = Signal()
         self._finished = Signal()
+        self._resigning = Signal()
+        self._term_released = Signal()
+        # Fires when the latest call of the listener no longer delays a release.
+        self._notified = Signal()
+        # The threaded client sets these, to call the listener on its callback thread.
+        self._pool: object = None
+        self._dispatch: Callable[[Callable[[], None], Signal], None] = _call_inline
 
     @property
     def leadership(self) -> Hold | None:
         """The current term, or None while the candidate does not lead."""
-        if term := self._term:
+        if (term := self._term) and not self._resigning.is_set() and not self._stopping.is_set():
             with contextlib.suppress(Lost):
                 term.check()
                 return term
@@ -157,15 +167,23 @@ class Candidate:
 
     async def resign(self) -> None:
         """Ends the current term, if any. The candidate then campaigns again."""
-        if term := self._term:
-            with contextlib.suppress(Lost):
-                await term.release()
+        await self._resign(wait=True)
 
     async def close(self) -> None:
         """Resigns and stops campaigning. Idempotent."""
+        await self._close(wait=True)
+
+    async def _resign(self, *, wait: bool) -> None:
+        if self._term and self._engine is self._claimant.engine():
+            self._resigning._set()
+            if wait:
+                await wait_any(math.inf, self._term_released, self._finished)
+
+    async def _close(self, *, wait: bool) -> None:
         if self._engine is self._claimant.engine():
             self._stopping._set()
-            await self._finished.wait()
+            if wait:
+                await self._finished.wait()
 
     def __await__(self) -> Generator[Any, None, Candidate]:
         return self.__aenter__().__await__()
@@ -201,30 +219,47 @@ class Candidate:
         self._stopping._set()
 
     async def _campaign(self, context: contextvars.Context) -> None:
+        closed = self._claimant.engine().closed
         while term := await win(self._claimant, Ticket.for_candidate(self)):
+            term._ticket.pool = self._pool
+            self._resigning, self._term_released = Signal(), Signal()
             try:
                 self._change(term, context)
                 self._elected._pulse()
-                await wait_any(math.inf, term.lost, term._entry.released)
+                await wait_any(math.inf, term.lost, term._entry.released, self._resigning)
                 self._change(None, context)
                 if (loss := term._entry.loss()) and loss.code in ("RENEWAL_FAILED", "TIME_LIMIT"):
                     # The server may still count the term as held, and the leader's work needs time to stop.
                     await term._entry.released.wait(term._entry.session.stop_margin)
+                await self._notified.wait()
             finally:
                 if self._term:
                     self._change(None, context)
-                await self._claimant.give_back(
-                    term._ticket, asyncio.CancelledError() if self._stopping.is_set() else None
-                )
+                if not self._notified.is_set():
+                    await wait_any(math.inf, self._notified, closed)
+                # If the listener outlasts the client's close timeout, the term is left to expire.
+                if self._notified.is_set():
+                    await self._claimant.give_back(
+                        term._ticket, asyncio.CancelledError() if self._stopping.is_set() else None
+                    )
+                self._term_released._set()
 
     def _change(self, term: Hold | None, context: contextvars.Context) -> None:
-        self._term = term
-        if self._on_change:
+        def notify() -> None:
             try:
-                # The creator's context, so that the listener's tasks are not nested in the term.
-                context.run(self._on_change, term is not None)
+                if self._on_change:
+                    self._on_change(term is not None)
             except Exception:
                 log.exception("the listener of the candidate in %s failed", self._claimant)
+
+        self._term, self._notified = term, Signal()
+        # The creator's context, so that the listener's tasks are not nested in the term.
+        context.run(self._dispatch, notify, self._notified)
+
+
+def _call_inline(call: Callable[[], None], done: Signal) -> None:
+    done._set()
+    call()
 
 
 def check_listener(name: str, listener: T) -> T:
