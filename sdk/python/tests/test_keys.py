@@ -84,10 +84,32 @@ def test_a_watch_fails_after_a_reset(writes):
         client.kv.put("key", "old")
         take(watch)
         for _ in range(writes):
-            new.client().kv.put("key", "new")
+            new.client().kv.put("other", "new")
         # A cluster that comes back empty keeps its ID.
         watch._inner._cluster = call(new, "/v3/kv/range", key="AA==")["header"]["cluster_id"]
         proxy._upstream = new.endpoint
         proxy.drop_connections()
         with pytest.raises(baton.ClusterReset):
             take(watch)
+
+
+def test_a_watch_reads_no_values_as_evidence(proxy, other, name):
+    with baton.Client(proxy.endpoint) as client, client.kv.watch(name) as watch:
+        for _ in range(2):
+            other.kv.put(name, "x")
+            take(watch)
+            proxy.drop_connections()
+    assert all(each.body.get("keys_only") or each.body.get("count_only") for each in proxy.seen("/v3/kv/range"))
+
+
+def test_a_write_whose_lease_has_expired_is_retried_once(proxy, baton_server, name):
+    def expire(request):
+        call(baton_server, "/v1/session/close", session=request.body["lease"])
+        return proxy.forward(request)
+
+    with baton.Client(proxy.endpoint) as client:
+        proxy.once("/v3/kv/put", expire)
+        assert client.kv.put(name, "x", ttl=60) == client.kv.get(name).revision
+        proxy.rules["/v3/kv/put"] = expire
+        with pytest.raises(baton.Unavailable, match="TTL of 60 s passed"):
+            client.kv.put(name, "y", ttl=60)

@@ -13,7 +13,7 @@ from .._core.session import CLEANUP_TIMEOUT
 from .._core.timing import now, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
-from ..errors import BatonError
+from ..errors import BatonError, Lost, OutcomeUnknown, Unavailable
 from ..records import Data, KeyValue
 from ._watch import Watch
 
@@ -85,17 +85,30 @@ class Keys:
 
     async def _write(self, request: Request, put: Json, ttl: float | None) -> Json:
         """Sends a request that contains `put`, with a lease of its own if there is a TTL."""
-        engine = self._engine()
         if ttl is None:
-            return await engine.send(request)
+            return await self._engine().send(request)
+        for _ in range(2):
+            try:
+                return await self._write_with_lease(request, put, ttl)
+            except Lost:  # The lease expired before the write arrived.
+                if request.in_doubt:
+                    break
+                request = Request(request.path, request.body, request_id(), write=True)
+        message = f"the TTL of {ttl:g} s passed before the write"
+        if request.in_doubt:
+            raise OutcomeUnknown(f"{message} was confirmed, and an earlier attempt may have taken effect")
+        raise Unavailable(f"{message} reached the cluster")
+
+    async def _write_with_lease(self, request: Request, put: Json, ttl: float) -> Json:
+        engine = self._engine()
         # Sessions are the leases with a TTL in milliseconds. Nothing renews this one.
         body = {"ttl_ms": wire.millis("ttl", ttl, positive=True), "label": engine.config.label or default_label()}
-        put["lease"] = (await engine.send(Request("/v1/session/open", body)))["session"]
+        lease = put["lease"] = (await engine.send(Request("/v1/session/open", body)))["session"]
         conditional, used = request.body is not put, False
 
         async def revoke() -> None:
             with contextlib.suppress(BatonError):
-                await engine.send(Request("/v1/session/close", {"session": put["lease"]}))
+                await engine.send(Request("/v1/session/close", {"session": lease}))
 
         try:
             response = await engine.send(request)

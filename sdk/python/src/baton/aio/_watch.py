@@ -45,7 +45,7 @@ class Watch:
         self._reached = 0
         self._cluster = ""
         # Reads of past revisions with their results, which stay the same unless the cluster is reset or restored.
-        self._evidence: dict[str, tuple[Json, list[Json]]] = {}
+        self._evidence: dict[str, tuple[Json, list[tuple[str, str]]]] = {}
         self._events: deque[KeyEvent] = deque()
         self._error: BatonError | None = None
         # The engine that runs the stream. A forked child has another.
@@ -200,7 +200,8 @@ class Watch:
             self._position = int(kv["mod_revision"])
             key, value = base64.b64decode(kv["key"]), base64.b64decode(kv.get("value", ""))
             self._events.append(KeyEvent(kind, key, value, self._position))
-            self._evidence["event"] = {"key": kv["key"], "revision": kv["mod_revision"]}, [kv] if kind == "PUT" else []
+            read = {"key": kv["key"], "revision": kv["mod_revision"], "keys_only": True}
+            self._evidence["event"] = read, _versions([kv] if kind == "PUT" else [])
         if not message.get("events") and not message.get("created"):
             self._position = max(self._position, revision)
         self._changed._pulse()
@@ -208,12 +209,12 @@ class Watch:
 
     async def _sample(self, revision: int) -> None:
         """Keeps the first keys at a revision as evidence. Revision 0 is the current one."""
-        body = {**self._keys, "limit": _SAMPLE_KEYS, "revision": str(revision)}
+        body = {**self._keys, "limit": _SAMPLE_KEYS, "revision": str(revision), "keys_only": True}
         found = await self._engine().read("/v3/kv/range", body)
         if not revision:
             revision = self._reached = int(found["header"]["revision"])
             self._cluster = found["header"].get("cluster_id", "")
-        self._evidence["sample"] = {**body, "revision": str(revision)}, found.get("kvs", [])
+        self._evidence["sample"] = {**body, "revision": str(revision)}, _versions(found.get("kvs", []))
 
     async def _verify(self) -> None:
         """Raises `ClusterReset` unless the cluster still has the history that the watch has seen."""
@@ -226,7 +227,11 @@ class Watch:
             cause = f"its revision went back from {self._reached} to {header['revision']}"
         for body, expected in self._evidence.values():
             with contextlib.suppress(Conflict):  # The revision has been compacted.
-                if not cause and (await engine.read("/v3/kv/range", body)).get("kvs", []) != expected:
+                if not cause and _versions((await engine.read("/v3/kv/range", body)).get("kvs", [])) != expected:
                     cause = f"the data at revision {body['revision']} has changed"
         if cause:
             raise ClusterReset(f"{self._name} cannot continue, because the cluster was reset or restored: {cause}")
+
+
+def _versions(kvs: list[Json]) -> list[tuple[str, str]]:
+    return [(kv["key"], kv["mod_revision"]) for kv in kvs]
