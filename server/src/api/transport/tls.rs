@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rustix::net::RecvFlags;
 use tokio::io::Interest;
+use tokio::sync::Mutex;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
@@ -85,6 +86,9 @@ async fn handshake(
     let tls = tls.ok_or_else(|| io::Error::other("no TLS certificate is configured"))?;
     let address = address.map(|address| address.ip());
     let ack_timeout = stream.ack_timeout.clone();
+    if shared.protocols.are_for_clients() {
+        wait_for_turn().await;
+    }
     let (stream, name) = Box::pin(tls.accept(stream, address)).await?;
     Ok(Opened {
         stream: Either::Right(Box::new(stream)),
@@ -92,6 +96,16 @@ async fn handshake(
         certificate: name.map(|common_name| ClientCertificate { common_name }),
         ack_timeout,
     })
+}
+
+/// Admits one handshake per pass over this thread's ready tasks. The clients of a failed member all reconnect at once, and each
+/// step of a renewal would otherwise queue behind the public-key operations of hundreds of handshakes.
+async fn wait_for_turn() {
+    thread_local! {
+        static TURN: Arc<Mutex<()>> = Arc::default();
+    }
+    let _turn = TURN.with(Arc::clone).lock_owned().await;
+    tokio::task::yield_now().await;
 }
 
 impl Opened {
