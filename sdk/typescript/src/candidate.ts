@@ -1,6 +1,6 @@
 // A campaign in the background.
 
-import { AsyncResource } from "node:async_hooks";
+import { AsyncLocalStorage } from "node:async_hooks";
 
 import { Deferred, foreground, race, sleep, TIMED_OUT } from "./async.js";
 import { now } from "./clock.js";
@@ -8,14 +8,21 @@ import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import type { Leadership, RunOptions } from "./election.js";
 import { Busy, Closed, messageOf } from "./errors.js";
 import type { Grant } from "./grant.js";
-import { shielded } from "./hooks.js";
+import { outsideInnermost } from "./tenure.js";
 import * as validate from "./validate.js";
 
 /** A refused handover restores a term without an election, so a waiter polls during a handover. */
 const HANDOVER_POLL_INTERVAL = 25;
 
+/** The term whose listener call started the caller. */
+const announced = new AsyncLocalStorage<Grant>();
+
 export interface CandidateOptions extends RunOptions {
-  /** Called when a term begins or ends. An error that it throws is logged. */
+  /**
+   * Called when a term begins or ends. An error that it throws is logged. The candidate releases a term only after the call for its end
+   * has settled, and `Client.close` waits for that call up to the close timeout. Called from the listener or from work that it started,
+   * `resign` and both `close` methods resolve at once.
+   */
   onChange?: ((isLeader: boolean) => unknown) | undefined;
 }
 
@@ -25,21 +32,26 @@ export type Campaign = (serve: (leadership: Leadership, grant: Grant) => Promise
 /** A campaign that continues after each term until it is closed. It keeps the process alive. */
 export class Candidate implements AsyncDisposable {
   readonly #description: string;
-  readonly #notify: (isLeader: boolean) => void;
+  readonly #notify: (isLeader: boolean, grant: Grant) => Promise<void>;
   readonly #stopping = new AbortController();
   /** Aborts with the error that ended the campaign. */
   readonly #ended = new AbortController();
   readonly #done: Promise<void>;
-  #term: { leadership: Leadership; grant: Grant } | undefined;
+  #term: { leadership: Leadership; grant: Grant; resign: () => Promise<void> } | undefined;
+  #latest: Grant | undefined;
   #elected = new Deferred();
 
   /** @internal */
   constructor({ settings: { warn } }: Core, description: string, campaign: Campaign, onChange: CandidateOptions["onChange"]) {
     this.#description = description;
-    // In the creator's context, the listener's work is not nested in the term.
-    this.#notify = AsyncResource.bind((isLeader: boolean) =>
-      shielded(warn, `${description}: onChange`, () => onChange?.(isLeader)),
-    );
+    this.#notify = async (isLeader, grant) => {
+      try {
+        // The listener's work is not nested in the term.
+        await announced.run(grant, () => outsideInnermost(() => onChange?.(isLeader)));
+      } catch (error) {
+        warn(`${description}: onChange failed: ${messageOf(error)}`);
+      }
+    };
     this.#done = campaign((leadership, grant) => this.#serve(leadership, grant), this.#stopping.signal).then(
       () => this.#ended.abort(new Closed("the candidate is closed")),
       (error: unknown) => {
@@ -76,29 +88,41 @@ export class Candidate implements AsyncDisposable {
 
   /** Ends the current term, if any. The candidate then campaigns again. */
   async resign(): Promise<void> {
-    await this.#term?.leadership.resign().catch(() => undefined);
+    const resigned = this.#term?.resign();
+    if (!this.#isInListener()) await resigned;
   }
 
   /** Resigns and stops campaigning. Idempotent. */
   close(): Promise<void> {
     this.#stopping.abort();
-    return this.#done;
+    return this.#isInListener() ? Promise.resolve() : this.#done;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
+  /** Whether the end of the term may be waiting for the caller. */
+  #isInListener(): boolean {
+    return this.#latest?.isRunning === true && announced.getStore() === this.#latest;
+  }
+
   async #serve(leadership: Leadership, grant: Grant): Promise<void> {
-    const ended = new AbortController();
+    const [ended, resigning] = [new AbortController(), new AbortController()];
+    const resign = async (): Promise<void> => {
+      resigning.abort();
+      await sleep(Infinity, [ended.signal]);
+      await leadership.resign().catch(() => undefined);
+    };
     grant.onRelease = () => ended.abort();
-    this.#term = { leadership, grant };
+    this.#term = { leadership, grant, resign };
+    this.#latest = grant;
     this.#elected.resolve();
     this.#elected = new Deferred();
-    this.#notify(true);
-    await sleep(Infinity, [leadership.signal, ended.signal]);
+    void this.#notify(true, grant);
+    await sleep(Infinity, [leadership.signal, ended.signal, resigning.signal]);
     this.#term = undefined;
-    this.#notify(false);
+    await this.#notify(false, grant);
     // The server may still count the term as held, and the leader's work needs the margin to stop.
     const code = grant.loss()?.code;
     if (code === "RENEWAL_FAILED" || code === "TIME_LIMIT") await sleep(grant.session.stopMargin, [ended.signal]);

@@ -1,7 +1,7 @@
 // Basic key operations, through etcd's JSON API.
 
 import type { Core, SignalOptions } from "./core.js";
-import { mayHaveApplied } from "./errors.js";
+import { hasReason, mayHaveApplied, OutcomeUnknown, Unavailable } from "./errors.js";
 import { OPEN_PATH } from "./session.js";
 import { ATTEMPT_TIMEOUT } from "./transport.js";
 import * as validate from "./validate.js";
@@ -139,27 +139,34 @@ export class KeyValueStore {
     );
   }
 
-  /** Sets a key, if any `compare` succeeds. With a TTL, the key gets a lease of its own. */
-  async #put(fields: { key: string }, ttl: number | undefined, compare?: object): Promise<Response> {
+  /** Sets a key, if any `compare` succeeds. With a TTL, the key gets a lease of its own, which is replaced once if it expires before the write. */
+  async #put(fields: { key: string }, ttl: number | undefined, compare?: object, isRetry = false): Promise<Response> {
     const { transport, settings } = this.#core;
     // Sessions are the leases with a TTL in milliseconds. Nothing renews this one.
     const lease = ttl && (await transport.call<{ session?: string }>(OPEN_PATH, { ttl_ms: ttl, label: settings.label })).session;
     const put = { ...fields, lease };
     let isUsed = false;
+    const write = { isInDoubt: false, onDoubt: (): void => void (write.isInDoubt = true) };
     try {
       if (compare) {
         const body = { compare: [{ key: fields.key, ...compare }], success: [{ request_put: put }] };
-        const response = await transport.write<Response>("/v3/kv/txn", body);
+        const response = await transport.write<Response>("/v3/kv/txn", body, { onDoubt: write.onDoubt });
         isUsed = response.succeeded ?? false;
         return response;
       }
-      // If an overwrite has taken effect unconfirmed, revoking its lease would leave neither value.
-      const response = await transport.write<Response>("/v3/kv/put", put, { onDoubt: () => (isUsed = true) });
+      const response = await transport.write<Response>("/v3/kv/put", put, { onDoubt: write.onDoubt });
       isUsed = true;
       return response;
     } catch (error) {
-      isUsed ||= !compare && mayHaveApplied(error);
-      throw error;
+      // If an overwrite has taken effect unconfirmed, revoking its lease would leave neither value.
+      isUsed = !compare && (write.isInDoubt || mayHaveApplied(error));
+      if (!ttl || !hasReason(error, "SESSION_EXPIRED")) throw error;
+      // An expired lease needs no revocation.
+      isUsed = true;
+      const message = `the TTL of ${ttl} ms passed before the write`;
+      if (write.isInDoubt) throw new OutcomeUnknown(`${message} was confirmed`, { cause: error });
+      if (isRetry) throw new Unavailable(`${message}; raise the TTL`, { cause: error });
+      return await this.#put(fields, ttl, compare, true);
     } finally {
       if (lease && !isUsed)
         await transport.call("/v1/session/close", { session: lease }, { timeout: ATTEMPT_TIMEOUT }).catch(() => undefined);

@@ -7,7 +7,7 @@ import { Stopwatch } from "./clock.js";
 import type { Lost } from "./errors.js";
 import type { Session } from "./session.js";
 
-const scope = new AsyncLocalStorage<{ tenures: readonly Tenure[]; isDetached: boolean }>();
+const scope = new AsyncLocalStorage<{ tenures: readonly Tenure[]; isDetached: boolean; skipped?: Tenure }>();
 
 /** @internal A hold, a claim or a shard ownership. It is lost when a tenure that encloses it is lost. */
 export abstract class Tenure {
@@ -127,7 +127,14 @@ export abstract class Tenure {
 
 /** @internal Returns the tenures whose running callbacks and handlers enclose the caller, innermost first. */
 export function enclosing(): readonly Tenure[] {
-  return scope.getStore()?.isDetached ? [] : startedBy();
+  const store = scope.getStore();
+  return store?.isDetached ? [] : startedBy().filter((tenure) => tenure !== store?.skipped);
+}
+
+/** @internal Like `detached`, but leaves only the innermost tenure. */
+export function outsideInnermost<T>(callback: () => T): T {
+  const store = scope.getStore();
+  return store?.tenures[0] ? scope.run({ ...store, skipped: store.tenures[0] }, callback) : callback();
 }
 
 /** @internal Like `enclosing`, but sees through `detached`, whose result that work may still await. */

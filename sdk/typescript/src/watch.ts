@@ -42,7 +42,12 @@ interface WatchResponse {
 /** A read of a past revision with its result, which stays the same unless the cluster is reset or restored. */
 interface Evidence {
   request: KeyRange & { revision: bigint; limit?: number };
-  kvs: Kv[];
+  versions: string[];
+}
+
+/** Identifies the versions of keys without their values, which may be large. */
+function versionsOf(kvs: Kv[] = []): string[] {
+  return kvs.map((kv) => `${kv.key ?? ""}@${int64(kv.mod_revision)}`);
 }
 
 /** @internal */
@@ -170,7 +175,7 @@ export class KeyWatch {
       this.#position = int64(last.kv.mod_revision);
       this.#evidence.event = {
         request: { key: last.kv.key ?? "", revision: this.#position },
-        kvs: last.type === "DELETE" ? [] : [last.kv],
+        versions: last.type === "DELETE" ? [] : versionsOf([last.kv]),
       };
     }
     return fresh.map(({ type = "PUT", kv }) => ({ type, ...toKeyValue(kv) }));
@@ -179,8 +184,8 @@ export class KeyWatch {
   /** Keeps the first keys at a revision, by default the current one, as evidence. */
   async #sample(revision: bigint | undefined): Promise<Response["header"]> {
     const request = { ...this.#range, limit: SAMPLE_KEYS };
-    const { header, kvs = [] } = await this.#read({ ...request, revision });
-    this.#evidence.sample = { request: { ...request, revision: revision ?? int64(header?.revision) }, kvs };
+    const { header, kvs } = await this.#read({ ...request, revision, keys_only: true });
+    this.#evidence.sample = { request: { ...request, revision: revision ?? int64(header?.revision) }, versions: versionsOf(kvs) };
     return header;
   }
 
@@ -192,13 +197,14 @@ export class KeyWatch {
     const revision = int64(header?.revision);
     if (header?.cluster_id !== this.#cluster) throw reset("its ID has changed");
     if (revision < this.#reached) throw reset(`its revision went back from ${this.#reached} to ${revision}`);
-    for (const { request, kvs } of Object.values(this.#evidence)) {
-      const found = await this.#read(request).catch((error: unknown) => {
+    for (const { request, versions } of Object.values(this.#evidence)) {
+      const found = await this.#read({ ...request, keys_only: true }).catch((error: unknown) => {
         // The revision has been compacted.
-        if (error instanceof Conflict) return { kvs };
+        if (error instanceof Conflict) return undefined;
         throw error;
       });
-      if (!isDeepStrictEqual(found.kvs ?? [], kvs)) throw reset(`the data at revision ${request.revision} has changed`);
+      if (found && !isDeepStrictEqual(versionsOf(found.kvs), versions))
+        throw reset(`the data at revision ${request.revision} has changed`);
     }
   }
 

@@ -1,7 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Busy, Closed, ClusterReset, Compacted, Conflict, Lost, OutcomeUnknown, Unsupported, type KeyEvent } from "baton-client";
+import {
+  Busy,
+  Closed,
+  ClusterReset,
+  Compacted,
+  Conflict,
+  Lost,
+  OutcomeUnknown,
+  Unavailable,
+  Unsupported,
+  type KeyEvent,
+} from "baton-client";
 
 import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, unique, until, waiters } from "./support.js";
 
@@ -44,6 +55,35 @@ test("a refused write revokes its lease", async (t) => {
   const proxy = await interceptOnce(t, "/v3/kv/put", (call) => call.refuse("PERMISSION_DENIED"));
   await assert.rejects((await connect(t, { endpoints: proxy.endpoint })).kv.put(unique(), "", { ttl: 60_000 }));
   assert.equal(proxy.calls.at(-1)?.path, "/v1/session/close");
+});
+
+test("a write whose TTL has passed is retried once with a new lease", async (t) => {
+  const proxy = await mock(t, (call) => (call.path === "/v3/kv/put" ? call.refuse("SESSION_EXPIRED") : call.forward()));
+  await assert.rejects((await connect(t, { endpoints: proxy.endpoint })).kv.put(unique(), "", { ttl: 1000 }), Unavailable);
+  assert.equal(new Set(proxy.calls.filter((call) => call.path === "/v3/kv/put").map((call) => call.body.lease)).size, 2);
+});
+
+test("a candidate holds its term until its listener has settled, even if the listener closes it", async (t) => {
+  const [client, name] = [await connect(t), unique()];
+  const observer = (await connect(t)).election(name);
+  let leader: string | undefined;
+  const candidate = client.election(name).candidate("a", {
+    onChange: async (isLeader): Promise<void> => {
+      if (isLeader) return;
+      await Promise.all([candidate.resign(), candidate.close(), client.close()]);
+      leader = (await observer.leader())?.value;
+    },
+  });
+  await candidate.waitForLeadership();
+  await client.close();
+  assert.deepEqual([leader, await observer.leader()], ["a", null]);
+});
+
+test("a watch reads no values as evidence", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const [{ kv }, key] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
+  assert.equal(await nextEvent(await kv.watch(key, { fromRevision: await kv.put(key, "1") })), "PUT 1");
+  assert.ok(proxy.calls.every(({ path, body }) => path !== "/v3/kv/range" || (body.keys_only ?? body.count_only)));
 });
 
 test("a candidate campaigns again after a resignation and a loss", async (t) => {
