@@ -31,6 +31,10 @@ public final class ExpiringKey {
 
     /** Writes the key with a new lease, and returns the revision, or 0 if a condition does not hold. */
     long put(Duration ttl, List<Json> conditions) {
+        return put(ttl, conditions, false);
+    }
+
+    private long put(Duration ttl, List<Json> conditions, boolean isRetry) {
         Json put = Writes.key(key).with("value", value);
         // A lease cannot change its TTL, so the key moves to a new one. Sessions are the leases with a TTL in ms.
         Call open = Session.openCall(
@@ -45,6 +49,15 @@ public final class ExpiringKey {
         try {
             response = context.transport.run(call);
         } catch (BatonException e) {
+            if (e.reason().equals("SESSION_EXPIRED")) {
+                String message = "the TTL of " + ttl.toMillis() + " ms passed before the write";
+                if (call.uncertain) {
+                    throw new OutcomeUnknownException(message + " was confirmed", "");
+                } else if (isRetry) {
+                    throw new UnavailableException(message + "; raise the TTL", "");
+                }
+                return put(ttl, conditions, true);
+            }
             // An unconfirmed creation is undone, because the caller gets no handle. Undoing an overwrite would leave
             // neither value.
             if (!call.uncertain || createRevision == 0 && !conditions.isEmpty()) {

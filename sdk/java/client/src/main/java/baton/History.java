@@ -17,8 +17,8 @@ final class History {
     private volatile Evidence sample;
     private volatile Evidence lastEvent;
 
-    /** A read of a past revision, and its result. */
-    record Evidence(Json request, List<Json> found) {}
+    /** A read of a past revision, and the versions that it found. */
+    record Evidence(Json request, List<String> found) {}
 
     /** Starts at the current revision. Here and below, {@code range} makes a Range call. */
     History(Json keys, UnaryOperator<Json> range) {
@@ -26,7 +26,7 @@ final class History {
         Json response = range.apply(sampleRequest(0));
         cluster = response.object("header").text("cluster_id");
         reached = response.object("header").number("revision");
-        sample = new Evidence(sampleRequest(reached), response.list("kvs", Json.class));
+        sample = new Evidence(sampleRequest(reached), versions(response));
     }
 
     /** Returns the highest revision that the cluster is known to have reached. */
@@ -39,8 +39,10 @@ final class History {
     }
 
     void noteEvent(Json kv, boolean exists) {
-        Json request = Json.of("key", kv.text("key")).with("revision", kv.number("mod_revision"));
-        lastEvent = new Evidence(request, exists ? List.of(kv) : List.of());
+        Json request = Json.of("key", kv.text("key"))
+                .with("revision", kv.number("mod_revision"))
+                .with("keys_only", true);
+        lastEvent = new Evidence(request, exists ? List.of(version(kv)) : List.of());
     }
 
     /** Reads a later sample, because a compaction makes an old one useless. */
@@ -48,7 +50,7 @@ final class History {
         Json request = sampleRequest(Math.min(revision, reached));
         return request.number("revision") <= sample.request.number("revision")
                 ? sample
-                : new Evidence(request, range.apply(request).list("kvs", Json.class));
+                : new Evidence(request, versions(range.apply(request)));
     }
 
     void noteSample(Evidence later) {
@@ -56,7 +58,16 @@ final class History {
     }
 
     private Json sampleRequest(long revision) {
-        return keys.copy().with("limit", SAMPLE_KEYS).with("revision", revision);
+        return keys.copy().with("limit", SAMPLE_KEYS).with("revision", revision).with("keys_only", true);
+    }
+
+    private static List<String> versions(Json response) {
+        return response.list("kvs", Json.class).stream().map(History::version).toList();
+    }
+
+    /** Identifies a version of a key without its value, which may be large. */
+    private static String version(Json kv) {
+        return kv.text("key") + "@" + kv.number("mod_revision");
     }
 
     /** Returns how the cluster contradicts this history, or null if it does not. */
@@ -77,10 +88,7 @@ final class History {
 
     private static boolean differs(Evidence evidence, UnaryOperator<Json> range) {
         try {
-            return !range.apply(evidence.request)
-                    .list("kvs", Json.class)
-                    .toString()
-                    .equals(evidence.found.toString());
+            return !versions(range.apply(evidence.request)).equals(evidence.found);
         } catch (ConflictException e) {
             // The revision has been compacted.
             return false;

@@ -5,6 +5,7 @@ import static baton.MockServer.response;
 import static baton.MockServer.stream;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.util.List;
@@ -53,6 +54,19 @@ class KeyWatchTest {
             KeyWatch watch = client.kv().watch("k", 2);
             watch.take();
             assertThrows(ClusterResetException.class, watch::take);
+        }
+    }
+
+    @Test
+    void aWatchReadsNoValuesAsEvidence() throws Exception {
+        try (MockServer server = server(stream(event("DELETE", 3)) + END, stream(event("DELETE", 4)));
+                Client client = clientOf(server).build()) {
+            KeyWatch watch = client.kv().watch("k", 2);
+            watch.take();
+            watch.take();
+            assertTrue(server.requestsTo("/v3/kv/range").stream()
+                    .allMatch(
+                            read -> read.body().flag("keys_only") || read.body().flag("count_only")));
         }
     }
 

@@ -19,6 +19,7 @@ import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
 import java.io.IOException;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -33,6 +34,19 @@ import org.junit.jupiter.api.extension.ExtendWith;
 
 @ExtendWith(BatonExtension.class)
 class ElectionTest {
+    @Test
+    void aCandidateKeepsItsSuccessorOutDuringTheStopMargin(BatonServer server, Client rival) throws Exception {
+        Duration margin = Duration.ofMillis(1500);
+        CountDownLatch elected = new CountDownLatch(1);
+        long began = System.nanoTime();
+        try (Client client = server.clientBuilder().stopMargin(margin).build()) {
+            client.election("margin").maxHold(Support.BRIEF).candidate("a", isLeader -> elected.countDown());
+            elected.await();
+            rival.election("margin").campaign("b").acquire().close();
+            assertTrue(System.nanoTime() - began >= margin.toNanos());
+        }
+    }
+
     @Test
     void anObserverSeesTheLeaderProclaimAndResign(Client client) throws Exception {
         Election election = client.election("observed");
