@@ -107,3 +107,28 @@ func TestACampaignWithAPriorityWaitsForAnUnconfirmedRelease(t *testing.T) {
 	p.set("/v1/session/release", nil)
 	must(e.Campaign(ctx, "me", baton.CandidatePriority(1)))(t)
 }
+
+func TestACandidateReleasesItsTermAfterOnChangeHasReturned(t *testing.T) {
+	ctx, s := start(t)
+	for name, end := range map[string]func(*baton.Client, *baton.Candidate){
+		"resign":       func(_ *baton.Client, c *baton.Candidate) { c.Resign(ctx) },
+		"close":        func(_ *baton.Client, c *baton.Candidate) { c.Close() },
+		"close client": func(client *baton.Client, _ *baton.Candidate) { _ = client.Close() },
+	} {
+		client, terms, write := s.NewClient(baton.Options{}), make(chan *baton.Hold, 1), make(chan error, 1)
+		var c *baton.Candidate
+		c = client.Election(name).Candidate(ctx, "me", func(isLeader bool) {
+			if !isLeader && len(terms) > 0 {
+				h := <-terms
+				end(client, c) // Must not wait for this call.
+				write <- h.Put(ctx, "fenced", nil)
+			}
+		})
+		h := must(c.WaitForLeadership(ctx))(t)
+		terms <- h
+		end(client, c)
+		equal(t, len(write), 1)
+		ok(t, <-write)
+		is(t, h.Check(), baton.ErrLost)
+	}
+}

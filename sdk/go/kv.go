@@ -25,8 +25,8 @@ type wireKeyValue struct {
 
 func (w wireKeyValue) toKeyValue() KeyValue { return KeyValue{string(w.Key), w.Value, w.Revision} }
 
-func (w wireKeyValue) equal(other wireKeyValue) bool {
-	return w.Revision == other.Revision && bytes.Equal(w.Key, other.Key) && bytes.Equal(w.Value, other.Value)
+func (w wireKeyValue) sameVersion(other wireKeyValue) bool {
+	return w.Revision == other.Revision && bytes.Equal(w.Key, other.Key)
 }
 
 type rangeResponse struct {

@@ -32,18 +32,23 @@ func (o *Once) Run(ctx context.Context, task func(context.Context, *Hold) ([]byt
 		return result, err
 	}
 	completed := false
+	var unconfirmed error
 	err = a.run(ctx, func(ctx context.Context, h *Hold) (err error) {
 		if result, err = o.resultSince(ctx, began, h); errors.Is(err, ErrNotFound) {
 			if result, err = task(ctx, h); err == nil {
 				// A result that the task has produced is worth storing even if the caller has given up.
 				err = h.surrender(context.WithoutCancel(ctx), "/v1/once/complete", object{"once": o.name, "data": append([]byte{}, result...)})
+				if errors.Is(err, ErrOutcomeUnknown) {
+					unconfirmed = err
+				}
 			}
 		}
 		completed = err == nil
 		return err
 	})
 	if !completed {
-		return nil, err
+		// The loss that follows an unknown outcome would hide that the result may be stored.
+		return nil, cmp.Or(unconfirmed, err)
 	}
 	return result, nil
 }

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// PutWithTTL is like [Client.Put], but the key expires after ttl, whether or not this client lives. The server raises a TTL
-// below [Capabilities.MinTTL].
-func (c *Client) PutWithTTL(ctx context.Context, key string, value []byte, ttl time.Duration) (int64, error) {
-	lease, err := c.grantLease(ctx, ttl)
-	if err != nil {
-		return 0, err
-	}
-	revision, err := c.put(ctx, object{"key": []byte(key), "value": value, "lease": lease})
-	// If an overwrite has taken effect unconfirmed, revoking its lease would leave neither value.
-	if err != nil && !detailsOf(err).inDoubt {
-		c.revokeLease(lease)
-	}
+// PutWithTTL is like [Client.Put], but the key expires after ttl, whether or not this client lives. A TTL below
+// [Capabilities.MinTTL] fails with [ErrInvalid]. If the TTL passes before the write, and again in one retry, the call fails with
+// [ErrUnavailable].
+func (c *Client) PutWithTTL(ctx context.Context, key string, value []byte, ttl time.Duration) (revision int64, err error) {
+	err = c.withLease(ctx, key, ttl, func(lease string) (err error) {
+		revision, err = c.put(ctx, object{"key": []byte(key), "value": value, "lease": lease})
+		// If an overwrite has taken effect unconfirmed, revoking its lease would leave neither value.
+		if err != nil && !detailsOf(err).inDoubt {
+			c.revokeLease(lease)
+		}
+		return err
+	})
 	return revision, err
 }
 
@@ -34,15 +34,34 @@ func (c *Client) PutIfAbsent(ctx context.Context, key string, value []byte, ttl 
 	if _, err := c.Get(ctx, key); !errors.Is(err, ErrNotFound) {
 		return false, err
 	}
-	lease, err := c.grantLease(ctx, ttl)
-	if err != nil {
-		return false, err
-	}
-	created, err := c.swap(ctx, key, 0, Op{body: object{"request_put": object{"key": []byte(key), "value": value, "lease": lease}}})
-	if !created {
-		c.revokeLease(lease)
-	}
+	var created bool
+	err := c.withLease(ctx, key, ttl, func(lease string) (err error) {
+		created, err = c.swap(ctx, key, 0, Op{body: object{"request_put": object{"key": []byte(key), "value": value, "lease": lease}}})
+		if !created {
+			c.revokeLease(lease)
+		}
+		return err
+	})
 	return created, err
+}
+
+// withLease calls write with a new lease, and once more if that lease has expired before the write. It never returns
+// ErrLost, which the caller would mistake for the loss of a hold.
+func (c *Client) withLease(ctx context.Context, key string, ttl time.Duration, write func(lease string) error) error {
+	const expired = "the TTL of key %q (%v) passed before the write"
+	for range 2 {
+		lease, err := c.grantLease(ctx, ttl)
+		if err != nil {
+			return err
+		}
+		switch err = write(lease); {
+		case detailsOf(err).Kind != ErrLost:
+			return err
+		case detailsOf(err).inDoubt:
+			return newError(ErrOutcomeUnknown, expired+" was confirmed; an earlier attempt may have taken effect", key, ttl)
+		}
+	}
+	return newError(ErrUnavailable, expired+"; retry, or raise the TTL", key, ttl)
 }
 
 func checkTTL(ttl time.Duration) error { return checkDuration("the key's TTL", ttl) }

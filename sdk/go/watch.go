@@ -93,6 +93,7 @@ func (n *nextRevision) MarshalJSON() ([]byte, error) {
 }
 
 // evidence is a read of a past revision, whose result stays the same unless the cluster is reset or restored.
+// It omits values, which can be large and would be read at each probe.
 type evidence struct {
 	read   object
 	result []wireKeyValue
@@ -123,7 +124,7 @@ func (w *keyWatch) start(ctx context.Context, from int64) error {
 
 // takeSample keeps the first keys at a revision as evidence. The revision 0 is the current one.
 func (w *keyWatch) takeSample(ctx context.Context, revision int64) (wireHeader, error) {
-	read := object{"limit": sampleKeys, "revision": revision}
+	read := object{"limit": sampleKeys, "revision": revision, "keys_only": true}
 	maps.Copy(read, w.keys)
 	var response rangeResponse
 	err := w.t.read(ctx, "/v3/kv/range", read, &response)
@@ -204,11 +205,9 @@ func (w *keyWatch) apply(ctx context.Context, response watchResponse) (events []
 		if kv := event.KV; kv.Revision >= next {
 			events = append(events, KeyEvent{kv.toKeyValue(), event.Type == "DELETE"})
 			w.next.Store(kv.Revision + 1)
-			w.lastEvent = evidence{read: object{"key": kv.Key, "revision": kv.Revision}}
+			w.lastEvent = evidence{read: object{"key": kv.Key, "revision": kv.Revision, "keys_only": true}}
 			if event.Type != "DELETE" {
-				// The consumer may modify its value.
-				kv.Value = slices.Clone(kv.Value)
-				w.lastEvent.result = []wireKeyValue{kv}
+				w.lastEvent.result = []wireKeyValue{{Key: kv.Key, Revision: kv.Revision}}
 			}
 		}
 	}
@@ -266,7 +265,7 @@ func (w *keyWatch) verify(ctx context.Context) error {
 		case detailsOf(err).Kind == ErrConflict: // The revision has been compacted.
 		case err != nil:
 			return err
-		case !slices.EqualFunc(past.KVs, e.result, wireKeyValue.equal):
+		case !slices.EqualFunc(past.KVs, e.result, wireKeyValue.sameVersion):
 			return w.gap(ErrClusterReset, reset+"the data at revision %d has changed", e.read["revision"])
 		}
 	}

@@ -1,7 +1,9 @@
 package baton_test
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"iter"
 	"net/http"
 	"net/http/httputil"
@@ -68,6 +70,7 @@ func TestAWatchFailsAfterAResetOfTheCluster(t *testing.T) {
 	ctx, s := start(t)
 	p, fresh := newProxy(t, s), batontest.Start(t)
 	from := must(s.Client.Put(ctx, "k", []byte("old")))(t)
+	must(fresh.Client.Put(ctx, "other", nil))(t)
 	for range 3 {
 		must(fresh.Client.Put(ctx, "k", []byte("new")))(t)
 	}
@@ -111,4 +114,23 @@ func TestAKeyWithATTLExpiresAndKeepsOthersOut(t *testing.T) {
 
 	revision := must(s.Client.PutWithTTL(ctx, "b", nil, time.Second))(t)
 	equal(t, pull(t, s.Client.Watch(ctx, "b", revision+1))().Deleted, true)
+}
+
+func TestAWatchReadsNoValuesAsEvidence(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.set("/v3/kv/range", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		body, _ := io.ReadAll(r.Body)
+		if !bytes.Contains(body, []byte(`_only":true`)) {
+			t.Errorf("the watch reads values: %s", body)
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		forward.ServeHTTP(w, r)
+	})
+	from := must(s.Client.Put(ctx, "k", []byte("1")))(t)
+	next := pull(t, p.client(t, baton.Options{}).Watch(ctx, "k", from))
+	next()
+	p.CloseClientConnections()
+	must(s.Client.Put(ctx, "k", []byte("2")))(t)
+	equal(t, string(next().Value), "2")
 }
