@@ -31,7 +31,7 @@ def _cases(text: str) -> list[Case]:
     for word in text.split(","):
         found = {case for case in ALL_CASES if word == case.name or (word.isdecimal() and int(word) == case.scenario)}
         if not found:
-            raise argparse.ArgumentTypeError(f"unknown scenario {word!r}: use a number from 1 to 33, or a name from --list")
+            raise argparse.ArgumentTypeError(f"unknown scenario {word!r}: use a number from 1 to 34, or a name from --list")
         selected |= found
     return [case for case in ALL_CASES if case in selected]
 

@@ -1,4 +1,4 @@
-"""Scenarios 31 to 33: recovery from an outage, a cluster reset and a hung address."""
+"""Scenarios 31 to 34: recovery from an outage, a cluster reset, a hung address and a name collision."""
 
 import asyncio
 import base64
@@ -123,3 +123,13 @@ async def address_hangs(t: Trial) -> None:
     await work.expect_safe("one TTL after an address had begun to hang")
     await (await driver.hold(t.name("lock", "free"))).leave()
     await work.leave()
+
+
+@case(34, seconds=3)
+async def name_collision(t: Trial) -> None:
+    """A waiter behind a key that is data fails with an error that names the key."""
+    name = t.name("lock")
+    key = f"{name}/setting"
+    await t.api.call("/v3/kv/put", {"key": base64.b64encode(key.encode()).decode()})
+    result = await (await t.driver()).send("lock", name=name).done()
+    expect(result.error and key in result.message, f"the wait ended with {result}, which does not name {key}")
