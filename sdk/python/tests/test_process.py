@@ -30,15 +30,15 @@ def sockets():
 """
 
 
-def start(endpoint, name, program):
+def start(endpoint, name, program, first=""):
     # Python 3.12 warns about any fork of a process that has threads.
     flags = ["-W", "error", "-W", "ignore:This process:DeprecationWarning"]
-    command = [sys.executable, *flags, "-c", PRELUDE + textwrap.dedent(program), endpoint, name]
+    command = [sys.executable, *flags, "-c", first + PRELUDE + textwrap.dedent(program), endpoint, name]
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-def run(endpoint, name, program):
-    with start(endpoint, name, program) as process:
+def run(endpoint, name, program, first=""):
+    with start(endpoint, name, program, first) as process:
         try:
             return process.communicate(timeout=2 * PATIENCE)[0]
         finally:
@@ -206,3 +206,17 @@ def test_missing_server_binary_says_what_to_do(monkeypatch, tmp_path):
 def test_server_that_fails_to_start_reports_its_output():
     with pytest.raises(baton.BatonError, match=r"(?s)did not start.*not defined: -no-such-flag"):
         Server(["--no-such-flag"])
+
+
+def test_under_gevent_the_application_sees_no_running_event_loop(baton_server, name):
+    # Django refuses to run a query while its thread has a running loop.
+    program = """
+        import asyncio, gevent
+        def loop_in_block():
+            with client.lock(name):
+                return asyncio._get_running_loop()
+        print([each.get() for each in [gevent.spawn(loop_in_block) for _ in range(2)]], asyncio._get_running_loop())
+        client.close()
+    """
+    patch = "from gevent import monkey; monkey.patch_all()"
+    assert run(baton_server.endpoint, name, program, first=patch) == "[None, None] None\n"
