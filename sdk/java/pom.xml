@@ -196,6 +196,8 @@
             <configuration>
               <configLocation>checkstyle.xml</configLocation>
               <includeTestSourceDirectory>true</includeTestSourceDirectory>
+              <!-- The licenses' directory is a resource, and the plugin would walk all of it. -->
+              <includeResources>false</includeResources>
             </configuration>
             <dependencies>
               <dependency>
