@@ -19,23 +19,34 @@ type claimList struct {
 	Jobs     []claimID
 }
 
+// claimTerms are the settings of a claim, which do not change.
+type claimTerms struct {
+	// timeLimit is 0 if there is none.
+	timeLimit time.Duration
+	// ownAttempts is the value of [JobAttempts], or 0.
+	ownAttempts int
+	// hasJobOptions comes from the poll's response, so that reporting an outcome needs no further call.
+	hasJobOptions bool
+}
+
 // claim is a session's ownership of a job.
 type claim struct {
 	ownership
+	claimTerms
 	id claimID
-	// timeLimit is 0 if there is none. The session's mutex guards results.
-	timeLimit time.Duration
-	results   map[string][]byte
+
+	// The session's mutex guards the remaining fields.
+	results map[string][]byte
 }
 
 // newClaim registers a claimed job. The caller must call forget.
-func (s *session) newClaim(ctx context.Context, id claimID, timeLimit time.Duration) *claim {
-	c, enclosing := &claim{id: id, timeLimit: timeLimit}, enclosureOf(ctx)
+func (s *session) newClaim(ctx context.Context, id claimID, terms claimTerms) *claim {
+	c, enclosing := &claim{id: id, claimTerms: terms}, enclosureOf(ctx)
 	s.lock()
 	defer s.unlock()
 	c.initLocked(ctx, s, enclosing)
-	if timeLimit > 0 {
-		c.limitLocked(timeLimit, c.timeLimitLoss())
+	if c.timeLimit > 0 {
+		c.limitLocked(c.timeLimit, c.timeLimitLoss())
 	}
 	s.claims[id] = c
 	s.users++

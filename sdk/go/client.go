@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,6 +16,8 @@ type Client struct {
 	label                         string
 	hooks                         []Hook
 	states                        stateTracker
+	// hasJobOptions caches only a positive result, because the cluster can be upgraded.
+	hasJobOptions atomic.Bool
 
 	// stopping ends when Close begins.
 	stopping   context.Context
@@ -228,4 +231,26 @@ func (c *Client) Capabilities(ctx context.Context) (Capabilities, error) {
 		return Capabilities{}, err
 	}
 	return Capabilities{r.Version, r.Features, r.Paths, fromMillis(r.MinTTL), r.MaxRequestBytes}, nil
+}
+
+const capabilityJobOptions = "job-options"
+
+// requireJobOptions fails unless the cluster has the capability job-options, which feature needs.
+func (c *Client) requireJobOptions(ctx context.Context, feature string) error {
+	if c.hasJobOptions.Load() {
+		return nil
+	}
+	capabilities, err := c.Capabilities(ctx)
+	if err != nil {
+		return err
+	}
+	if !capabilities.Supports(capabilityJobOptions) {
+		return noJobOptionsError(feature)
+	}
+	c.hasJobOptions.Store(true)
+	return nil
+}
+
+func noJobOptionsError(feature string) *Error {
+	return newError(ErrUnsupported, "%s needs the capability %q, which the cluster lacks; upgrade all members", feature, capabilityJobOptions)
 }

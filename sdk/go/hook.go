@@ -50,6 +50,7 @@ const (
 	OutcomeLost      Outcome = "lost"      // The hold or job, or an enclosing one, was lost.
 	OutcomeCancelled Outcome = "cancelled" // The context was cancelled, or the worker or client was stopped.
 	OutcomeError     Outcome = "error"     // A call, a callback or a handler failed.
+	OutcomePostponed Outcome = "postponed" // The handler returned [Postpone].
 )
 
 // outcomeOf classifies an error of the SDK.

@@ -18,10 +18,15 @@ type Job[T any] struct {
 	Token int64
 	// Attempt is the number of this attempt, starting at 1.
 	Attempt int
+	// MaxAttempts is the number of the last attempt, from [JobAttempts], [Attempts], the queue's policy or the default.
+	MaxAttempts int
 	// LastError is the reason that the previous attempt failed, or "".
 	LastError string
 	// Group and Key are the values of [JobGroup] and [JobKey].
 	Group, Key string
+	// EnqueuedAt is when the job was pushed. For the job of a [Schedule] it is the tick, however late the job runs. It is zero
+	// if the producer did not record the time.
+	EnqueuedAt time.Time
 
 	claim *claim
 }
@@ -66,6 +71,9 @@ type wireJob struct {
 	Token          int64 `json:"fencing_token,string"`
 	Attempt        int
 	LastError      string `json:"last_error"`
+	Enqueued       int64  `json:"enqueued_ms,string"`
+	MaxAttempts    int    `json:"max_attempts"`
+	TimeLimit      int64  `json:"time_limit_ms"`
 }
 
 // wireContent is a payload, which the server returns as text if it is valid UTF-8.
@@ -84,8 +92,8 @@ func (w wireContent) content() []byte {
 // jobFailure is a handler's error that overrides the queue's retry policy.
 type jobFailure struct {
 	error
-	permanent bool
-	delay     time.Duration
+	permanent, postponed bool
+	delay                time.Duration
 }
 
 func (f *jobFailure) Unwrap() error { return f.error }
@@ -98,4 +106,20 @@ func Permanent(err error) error { return &jobFailure{error: cmp.Or(err, errNoRea
 // RetryIn wraps the error of a handler, so that the next attempt follows after delay instead of the queue's backoff.
 func RetryIn(delay time.Duration, err error) error {
 	return &jobFailure{error: cmp.Or(err, errNoReason), delay: max(delay, 0)}
+}
+
+// ErrPostponed matches the result of [Postpone], so that middleware can tell it from a failure.
+var ErrPostponed = errors.New("the job is postponed")
+
+// Postpone returns an error with which a handler puts its job back for delay. Unlike [RetryIn], it does not use an attempt,
+// and is not reported as a failure.
+func Postpone(delay time.Duration) error {
+	// Without a delay, the job would keep its position and be claimed again at once.
+	return &jobFailure{error: ErrPostponed, postponed: true, delay: max(delay, time.Millisecond)}
+}
+
+// overrideOf returns the outermost override in the error of a handler, or nil.
+func overrideOf(err error) (override *jobFailure) {
+	errors.As(err, &override)
+	return override
 }

@@ -23,23 +23,33 @@ type QueuePolicy struct {
 	DeadRetention time.Duration
 	// Concurrency is the maximum number of jobs that all workers together claim at a time. Default: unlimited.
 	Concurrency int
+	// CompletedRetention is how long an acknowledged job and its output are kept. Default: not at all.
+	CompletedRetention time.Duration
+	// RateLimit is the maximum number of jobs that all workers together claim per RatePeriod. Default: unlimited.
+	RateLimit int
+	// RatePeriod is the period of RateLimit. Default: 1 s.
+	RatePeriod time.Duration
 }
 
 type wirePolicy struct {
-	Attempts      int   `json:"attempts,omitempty"`
-	Backoff       int64 `json:"backoff_ms,omitempty,string"`
-	BackoffMax    int64 `json:"backoff_max_ms,omitempty,string"`
-	JitterPercent *int  `json:"jitter_percent,omitempty"`
-	TimeLimit     int64 `json:"time_limit_ms,omitempty"`
-	Capacity      int64 `json:"capacity,omitempty,string"`
-	DeadRetention int64 `json:"dead_retention_ms,omitempty,string"`
-	Concurrency   int   `json:"concurrency,omitempty"`
+	Attempts           int   `json:"attempts,omitempty"`
+	Backoff            int64 `json:"backoff_ms,omitempty,string"`
+	BackoffMax         int64 `json:"backoff_max_ms,omitempty,string"`
+	JitterPercent      *int  `json:"jitter_percent,omitempty"`
+	TimeLimit          int64 `json:"time_limit_ms,omitempty"`
+	Capacity           int64 `json:"capacity,omitempty,string"`
+	DeadRetention      int64 `json:"dead_retention_ms,omitempty,string"`
+	Concurrency        int   `json:"concurrency,omitempty"`
+	CompletedRetention int64 `json:"completed_retention_ms,omitempty,string"`
+	RateLimit          int   `json:"rate_limit,omitempty"`
+	RatePeriod         int64 `json:"rate_period_ms,omitempty,string"`
 }
 
 func (p QueuePolicy) toWire() wirePolicy {
 	return wirePolicy{
 		p.Attempts, millis(p.Backoff), millis(p.BackoffMax), p.JitterPercent,
 		millis(p.TimeLimit), p.Capacity, millis(p.DeadRetention), p.Concurrency,
+		millis(p.CompletedRetention), p.RateLimit, millis(p.RatePeriod),
 	}
 }
 
@@ -47,6 +57,7 @@ func (w wirePolicy) toPolicy() QueuePolicy {
 	return QueuePolicy{
 		w.Attempts, fromMillis(w.Backoff), fromMillis(w.BackoffMax), w.JitterPercent,
 		fromMillis(w.TimeLimit), w.Capacity, fromMillis(w.DeadRetention), w.Concurrency,
+		fromMillis(w.CompletedRetention), w.RateLimit, fromMillis(w.RatePeriod),
 	}
 }
 
@@ -62,6 +73,11 @@ func (q *Queue) ReplacePolicy(ctx context.Context, policy QueuePolicy) (QueuePol
 }
 
 func (q *Queue) storePolicy(ctx context.Context, policy QueuePolicy, reset bool) (QueuePolicy, error) {
+	if policy.CompletedRetention != 0 || policy.RateLimit != 0 || policy.RatePeriod != 0 {
+		if err := q.c.requireJobOptions(ctx, "a policy with CompletedRetention, RateLimit or RatePeriod"); err != nil {
+			return QueuePolicy{}, err
+		}
+	}
 	var response struct{ Policy wirePolicy }
 	err := q.c.t.write(ctx, "/v1/queue/policy", object{"queue": q.name, "policy": policy.toWire(), "reset": reset}, &response)
 	return response.Policy.toPolicy(), err

@@ -2,7 +2,6 @@ package baton
 
 import (
 	"context"
-	"encoding/json"
 	"iter"
 	"time"
 )
@@ -15,98 +14,6 @@ type Queue struct {
 
 // Queue returns the queue with this name. A queue needs no prior creation.
 func (c *Client) Queue(name string) *Queue { return &Queue{c, name} }
-
-// A PushOption configures a job.
-type PushOption func(object)
-
-// Priority sets the priority, from 0 (first) to 65535 (last). Default: 1000.
-func Priority(priority int) PushOption { return func(job object) { job["priority"] = priority } }
-
-// Delay makes the job available only after d. It cannot be combined with [JobGroup].
-func Delay(d time.Duration) PushOption {
-	return func(job object) { job["delay_ms"] = millis(max(d, 0)) }
-}
-
-// JobGroup sets the ordering group. The jobs of a group run one at a time, in push order.
-func JobGroup(group string) PushOption { return func(job object) { job["group"] = group } }
-
-// JobKey sets the deduplication key. Nothing is pushed while the queue has a job with the same key.
-func JobKey(key string) PushOption { return func(job object) { job["key"] = key } }
-
-// NewJob is a job for [Queue.PushMany], with the arguments of [Queue.Push].
-type NewJob struct {
-	Payload any
-	Options []PushOption
-}
-
-func (j NewJob) encode() (object, error) {
-	var data []byte
-	switch payload := j.Payload.(type) {
-	case string:
-		data = []byte(payload)
-	case []byte:
-		data = payload
-	default:
-		var err error
-		if data, err = json.Marshal(payload); err != nil {
-			return nil, newError(ErrInvalid, "cannot encode the payload as JSON: %v", err)
-		}
-	}
-	job := object{"data": data}
-	for _, option := range j.Options {
-		option(job)
-	}
-	return job, nil
-}
-
-// decodePayload reverses the encoding of [NewJob].
-func decodePayload(data []byte, out any) error {
-	switch out := out.(type) {
-	case *string:
-		*out = string(data)
-	case *[]byte:
-		*out = data
-	default:
-		if err := json.Unmarshal(data, out); err != nil {
-			return newError(ErrInvalid, "cannot decode the payload as JSON: %v", err)
-		}
-	}
-	return nil
-}
-
-// Pushed is the result of a push.
-type Pushed struct {
-	// ID identifies the job within its queue.
-	ID string
-	// Existed reports that nothing was pushed, because the job with this ID has the same [JobKey].
-	Existed bool
-}
-
-// Push enqueues a job. A payload of type string or []byte is stored as it is, and any other payload as JSON.
-func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (Pushed, error) {
-	body, err := NewJob{payload, options}.encode()
-	if err != nil {
-		return Pushed{}, err
-	}
-	body["queue"] = q.name
-	var pushed Pushed
-	err = q.c.t.write(ctx, "/v1/queue/push", body, &pushed)
-	return pushed, err
-}
-
-// PushMany enqueues several jobs in order. It enqueues none if a job is invalid or the queue is too full.
-func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
-	encoded := make([]object, len(jobs))
-	for i, job := range jobs {
-		var err error
-		if encoded[i], err = job.encode(); err != nil {
-			return nil, err
-		}
-	}
-	var response struct{ Jobs []Pushed }
-	err := q.c.t.write(ctx, "/v1/queue/push-all", object{"queue": q.name, "jobs": encoded}, &response)
-	return response.Jobs, err
-}
 
 // Cancel deletes a job in any state, and reports whether it existed. The job's worker loses its claim.
 func (q *Queue) Cancel(ctx context.Context, id string) (bool, error) {
@@ -123,15 +30,96 @@ type QueueStats struct {
 	Blocked     int64 // behind an earlier job of their group
 	Dead        int64 // in the dead-letter queue
 	IdleWorkers int64 // workers that are waiting for a job
+	Completed   int64 // acknowledged, and kept by [QueuePolicy.CompletedRetention]
+}
+
+// wireStats is the message QueueStatsResponse.
+type wireStats struct {
+	Free, Taken, Delayed, Behind, Dead, Waiting, Completed int64 `json:",string"`
+}
+
+func (w wireStats) toStats() QueueStats {
+	return QueueStats{w.Free, w.Taken, w.Delayed, w.Behind, w.Dead, w.Waiting, w.Completed}
 }
 
 // Stats counts the jobs at one revision.
 func (q *Queue) Stats(ctx context.Context) (QueueStats, error) {
+	var response wireStats
+	err := q.c.t.read(ctx, "/v1/queue/stats", object{"queue": q.name}, &response)
+	return response.toStats(), err
+}
+
+// QueueInfo has a queue's settings and job counts.
+type QueueInfo struct {
+	Stats  QueueStats
+	Policy QueuePolicy
+	Paused bool
+	// OldestAge is how long the oldest available job has waited, or 0 if no job is available.
+	OldestAge time.Duration
+}
+
+// Info returns the queue's policy, pause state and job counts.
+func (q *Queue) Info(ctx context.Context) (QueueInfo, error) {
 	var r struct {
-		Free, Taken, Delayed, Behind, Dead, Waiting int64 `json:",string"`
+		Stats     wireStats
+		Policy    wirePolicy
+		Paused    bool
+		OldestAge int64 `json:"oldest_age_ms,string"`
 	}
-	err := q.c.t.read(ctx, "/v1/queue/stats", object{"queue": q.name}, &r)
-	return QueueStats{r.Free, r.Taken, r.Delayed, r.Behind, r.Dead, r.Waiting}, err
+	err := q.c.t.read(ctx, "/v1/queue/get", object{"queue": q.name}, &r)
+	return QueueInfo{r.Stats.toStats(), r.Policy.toPolicy(), r.Paused, fromMillis(r.OldestAge)}, err
+}
+
+// Pause stops the delivery of jobs until [Queue.Resume]. Pushes are still accepted, and running jobs can finish.
+func (q *Queue) Pause(ctx context.Context) error {
+	return q.c.t.write(ctx, "/v1/queue/pause", object{"queue": q.name}, nil)
+}
+
+// Resume resumes the delivery of jobs.
+func (q *Queue) Resume(ctx context.Context) error {
+	return q.c.t.write(ctx, "/v1/queue/resume", object{"queue": q.name}, nil)
+}
+
+// JobState is the state of a job.
+type JobState string
+
+// The states of a job.
+const (
+	JobAvailable JobState = "AVAILABLE" // Ready to be claimed.
+	JobClaimed   JobState = "CLAIMED"   // Claimed by a worker.
+	JobDelayed   JobState = "DELAYED"   // Delayed, postponed, or in retry backoff.
+	JobBlocked   JobState = "BLOCKED"   // Behind an earlier job of its group.
+	JobDead      JobState = "DEAD"      // In the dead-letter queue.
+	JobCompleted JobState = "COMPLETED" // Acknowledged, and kept by [QueuePolicy.CompletedRetention].
+)
+
+// checkState rejects a state that the server does not know, and might therefore ignore.
+func (q *Queue) checkState(ctx context.Context, state JobState) error {
+	switch state {
+	case JobAvailable, JobClaimed, JobDelayed, JobBlocked, JobDead:
+		return nil
+	case JobCompleted:
+		return q.c.requireJobOptions(ctx, "JobCompleted")
+	}
+	return newError(ErrInvalid, "%q is not a valid JobState; use a constant such as JobDead", state)
+}
+
+// Purge deletes the jobs in the given states, by default in all except [JobClaimed], and returns how many it deleted. It
+// keeps the policy and the schedules. A call that fails may have deleted some jobs.
+func (q *Queue) Purge(ctx context.Context, states ...JobState) (int64, error) {
+	body := object{"queue": q.name}
+	for _, state := range states {
+		if err := q.checkState(ctx, state); err != nil {
+			return 0, err
+		}
+		body["states"] = states
+	}
+	var response struct {
+		Purged int64 `json:",string"`
+	}
+	// The server responds only after it has deleted every batch.
+	_, err := q.c.t.call(ctx, request{path: "/v1/queue/purge", body: body, id: newRequestID(), wait: longPoll}, &response)
+	return response.Purged, err
 }
 
 // DeadJob is a job in the dead-letter queue.

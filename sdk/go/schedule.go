@@ -27,7 +27,7 @@ const (
 	OverlapSerialize Overlap = "SERIALIZE" // The new job starts after the previous one has ended.
 )
 
-// Schedule pushes a job to its queue at each tick.
+// Schedule pushes a job to its queue at each tick. The job's [Job.EnqueuedAt] is the time of the tick.
 type Schedule struct {
 	// Name is unique within the queue, and must not contain "/".
 	Name string
@@ -57,6 +57,8 @@ type ScheduleStatus struct {
 	LastSuccess time.Time
 	// Failures counts the failed runs since the last success.
 	Failures int
+	// Skips counts the consecutive skipped ticks, up to the latest tick.
+	Skips int
 	// Problem says why the schedule cannot run at present, or is empty.
 	Problem string
 }
@@ -88,16 +90,17 @@ type scheduleInfo struct {
 		Scheduled           int64 `json:"scheduled_ms,string"`
 		Job, Result, Detail string
 	} `json:"last_run"`
-	LastSuccess int64 `json:"last_success_ms,string"`
-	Failures    int
-	Problem     string
+	LastSuccess     int64 `json:"last_success_ms,string"`
+	Failures, Skips int
+	Problem         string
 }
 
 func (w scheduleInfo) toStatus() ScheduleStatus {
 	s, run := w.Schedule, w.LastRun
 	status := ScheduleStatus{
 		Schedule: Schedule{s.Name, s.Cron, s.TimeZone, s.content(), s.Priority, cmp.Or(s.Missed, MissedSkip), cmp.Or(s.Overlap, OverlapAllow)},
-		Paused:   s.Paused, NextRun: optionalTime(w.NextRun), LastSuccess: optionalTime(w.LastSuccess), Failures: w.Failures, Problem: w.Problem,
+		Paused:   s.Paused, NextRun: optionalTime(w.NextRun), LastSuccess: optionalTime(w.LastSuccess),
+		Failures: w.Failures, Skips: w.Skips, Problem: w.Problem,
 	}
 	if run.Scheduled != 0 {
 		status.LastRun = ScheduleRun{time.UnixMilli(run.Scheduled), run.Job, cmp.Or(run.Result, "UNKNOWN"), run.Detail}

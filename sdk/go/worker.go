@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,9 +72,9 @@ func checkNotNegative(name string, d time.Duration) error {
 // Work claims the jobs of a queue and calls handler for each, until ctx ends. It outlasts outages and session losses.
 //
 // If the handler returns nil, the job is acknowledged. After an error or a panic, the job is retried with backoff; see also
-// [Permanent] and [RetryIn]. A payload that cannot be decoded is dead-lettered. The handler's context has the values of ctx,
-// and is cancelled with a cause that matches [ErrLost] when the handler should stop. Delivery is at least once, so the
-// handler must be idempotent.
+// [Permanent], [RetryIn] and [Postpone]. A payload that cannot be decoded is dead-lettered. The handler's context has the
+// values of ctx, and is cancelled with a cause that matches [ErrLost] when the handler should stop. Delivery is at least
+// once, so the handler must be idempotent.
 //
 // When ctx ends, Work claims nothing new and gives the handlers a [Grace] period. It then cancels their contexts, and
 // returns each job whose handler gives up with an error to the queue, without counting the attempt. Work returns after
@@ -85,8 +84,11 @@ func checkNotNegative(name string, d time.Duration) error {
 func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *Job[T]) error, options ...WorkOption) error {
 	w := &worker{Queue: q, concurrency: 1, grace: 30 * time.Second}
 	w.handle = func(m wireJob, c *claim) error {
-		job := &Job[T]{ID: m.ID, Token: m.Token, Attempt: m.Attempt, LastError: m.LastError, Group: m.Group, Key: m.Key, claim: c}
-		if err := decodePayload(m.content(), &job.Payload); err != nil {
+		job := &Job[T]{
+			ID: m.ID, Token: m.Token, Attempt: m.Attempt, LastError: m.LastError, Group: m.Group, Key: m.Key,
+			MaxAttempts: cmp.Or(m.MaxAttempts, w.attemptLimit(), w.policy.Load().Attempts), EnqueuedAt: optionalTime(m.Enqueued), claim: c,
+		}
+		if err := decodeContent("payload", m.content(), &job.Payload); err != nil {
 			return Permanent(err)
 		}
 		return handler(c.ctx, job)
@@ -167,8 +169,9 @@ func (w *worker) claimJobs(ctx context.Context) error {
 }
 
 type pollResponse struct {
-	Jobs   []wireJob
-	Policy wirePolicy
+	Jobs          []wireJob
+	Policy        wirePolicy
+	HasJobOptions bool `json:"has_job_options"`
 }
 
 // poll claims up to most jobs and starts their handlers.
@@ -205,7 +208,8 @@ func (w *worker) poll(ctx context.Context, most int) error {
 	w.policy.Store(&policy)
 	for _, job := range response.Jobs {
 		_ = w.slots.acquire(context.Background())
-		c := s.newClaim(context.WithoutCancel(ctx), claimID{w.name, job.ID, job.Token}, cmp.Or(w.timeLimit, policy.TimeLimit))
+		terms := claimTerms{cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), job.MaxAttempts, response.HasJobOptions}
+		c := s.newClaim(context.WithoutCancel(ctx), claimID{w.name, job.ID, job.Token}, terms)
 		w.handlers.Add(1)
 		go w.process(ctx, job, c)
 	}
@@ -253,61 +257,6 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 		defer time.AfterFunc(c.timeLimit, func() { c.lose(c.timeLimitLoss()) }).Stop()
 	}
 	result = w.handle(job, c)
-}
-
-// conclude acknowledges, fails or returns a job, given the handler's result and the signal that the handler got.
-func (w *worker) conclude(c *claim, result, signal error) (Outcome, error) {
-	switch code := detailsOf(signal).Code; {
-	case signal != nil && c.enclosing.loss() != nil && c.s.alive():
-		// The server still counts the job as claimed.
-		w.reportJob(c, c.s.settle(c.id, "return", object{}))
-	case code == LossTimeLimit:
-		w.fail(c, signal)
-	case signal != nil && code != LossClaimEnded:
-		w.reportJob(c, signal)
-	case result == nil:
-		err := w.acknowledge(c)
-		return outcomeOf(err), err
-	case signal != nil:
-		w.reportJob(c, c.s.settle(c.id, "return", object{}))
-		return OutcomeCancelled, signal
-	default:
-		w.fail(c, result)
-		return OutcomeError, result
-	}
-	return outcomeOf(signal), signal
-}
-
-func (w *worker) acknowledge(c *claim) error {
-	results := c.encodeResults()
-	err := c.s.settle(c.id, "acknowledge", object{"results": results})
-	w.reportJob(c, err)
-	// A quota or a write guard can refuse the results. The job must not stay claimed.
-	if err != nil && (len(results) > 0 || !errors.Is(err, ErrLost)) {
-		if err := c.s.settle(c.id, "fail", w.failure(err)); !errors.Is(err, ErrLost) {
-			w.reportJob(c, err)
-		}
-	}
-	return err
-}
-
-func (w *worker) fail(c *claim, cause error) {
-	w.reportJob(c, cause)
-	w.reportJob(c, c.s.settle(c.id, "fail", w.failure(cause)))
-}
-
-// failure returns the fields of a FailJob request.
-func (w *worker) failure(cause error) object {
-	body := object{"reason": strings.ToValidUTF8(fmt.Sprintf("%.1000v", cause), "?"), "attempts": w.attemptLimit()}
-	var override *jobFailure
-	switch {
-	case !errors.As(cause, &override):
-	case override.permanent:
-		body["attempts"] = 1
-	default:
-		body["retry_ms"] = millis(override.delay)
-	}
-	return body
 }
 
 func (w *worker) reportJob(c *claim, err error) {

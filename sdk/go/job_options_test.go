@@ -1,0 +1,115 @@
+package baton_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"baton.example/baton"
+	"baton.example/baton/batontest"
+)
+
+// queueTests runs subtests that share a server. Each has its own queue, whose name is also a prefix for further queues.
+func queueTests(t *testing.T) func(claim string, test func(context.Context, *testing.T, queueFixture)) {
+	_, s := start(t)
+	return func(claim string, test func(context.Context, *testing.T, queueFixture)) {
+		t.Run(claim, func(t *testing.T) {
+			name := strings.ReplaceAll(t.Name(), "/", "-")
+			test(testContext(t), t, queueFixture{s.Client.Queue(name), name, s})
+		})
+	}
+}
+
+type queueFixture struct {
+	*baton.Queue
+	name   string
+	server *batontest.Server
+}
+
+// withoutJobOptions returns a client to which the server reports that it lacks the capability.
+func withoutJobOptions(t *testing.T, s *batontest.Server) *baton.Client {
+	p := newProxy(t, s)
+	hide := func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		response := httptest.NewRecorder()
+		forward.ServeHTTP(response, r)
+		respond(response.Code, strings.NewReplacer("job-options", "other", "has_job_options", "other").Replace(response.Body.String()))(w, r)
+	}
+	p.set("/v1/capabilities", hide)
+	p.set("/v1/queue/next", hide)
+	return p.client(t, baton.Options{})
+}
+
+func TestJobOptions(t *testing.T) {
+	run := queueTests(t)
+	run("Postpone uses no attempt", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.Push(ctx, "job"))(t)
+		w := startWorker[string](ctx, t, q.Queue, baton.Attempts(1))
+		receive(t, w.attempts).result <- baton.Postpone(0)
+		again := receive(t, w.attempts)
+		equal(t, again.Attempt, 1)
+		again.result <- baton.Postpone(time.Hour)
+		awaitStats(ctx, t, q.Queue, baton.QueueStats{Delayed: 1, IdleWorkers: 1})
+		equal(t, len(w.errors), 0)
+	})
+	run("JobAttempts overrides the worker", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.Push(ctx, "job", baton.JobAttempts(2)))(t)
+		w := startWorker[string](ctx, t, q.Queue, baton.Attempts(1))
+		for range 2 {
+			a := receive(t, w.attempts)
+			equal(t, a.MaxAttempts, 2)
+			a.result <- baton.RetryIn(0, errors.New("boom"))
+		}
+		awaitStats(ctx, t, q.Queue, baton.QueueStats{Dead: 1, IdleWorkers: 1})
+	})
+	run("JobTimeLimit overrides the worker", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.Push(ctx, "job", baton.JobTimeLimit(time.Hour)))(t)
+		a := receive(t, startWorker[string](ctx, t, q.Queue, baton.TimeLimit(time.Nanosecond)).attempts)
+		ok(t, a.Check())
+	})
+	run("StartAt delays only until a future time", func(ctx context.Context, t *testing.T, q queueFixture) {
+		for _, at := range []time.Time{time.Now().Add(time.Hour), time.Unix(-1, 0), {}} {
+			must(q.Push(ctx, "job", baton.StartAt(at)))(t)
+		}
+		equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Delayed: 1, Available: 2})
+	})
+	run("a scheduled job knows its tick", func(ctx context.Context, t *testing.T, q queueFixture) {
+		status := must(q.SetSchedule(ctx, baton.Schedule{Name: "s", Cron: "* * * * * *", Missed: baton.MissedAll}))(t)
+		tick := receive(t, startWorker[string](ctx, t, q.Queue).attempts).EnqueuedAt
+		equal(t, tick.Nanosecond() == 0 && tick.Sub(status.NextRun).Abs() < patience, true)
+		must(q.DeleteSchedule(ctx, "s"))(t)
+	})
+	run("Info reports the policy and a pause", func(ctx context.Context, t *testing.T, q queueFixture) {
+		policy := baton.QueuePolicy{CompletedRetention: time.Hour, RateLimit: 5, RatePeriod: time.Minute}
+		must(q.SetPolicy(ctx, policy))(t)
+		ok(t, q.Pause(ctx))
+		equal(t, must(q.Info(ctx))(t), baton.QueueInfo{Policy: policy, Paused: true})
+		ok(t, q.Resume(ctx))
+		equal(t, must(q.Info(ctx))(t).Paused, false)
+	})
+	run("Purge deletes only the given states", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.Push(ctx, "now"))(t)
+		must(q.Push(ctx, "later", baton.Delay(time.Hour)))(t)
+		is(t, errorOf(q.Purge(ctx, "")), baton.ErrInvalid)
+		equal(t, must(q.Purge(ctx, baton.JobDelayed))(t), 1)
+		equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1})
+		equal(t, must(q.Purge(ctx))(t), 1)
+	})
+	run("negative limits are rejected", func(ctx context.Context, t *testing.T, q queueFixture) {
+		contains(t, details(t, errorOf(q.Push(ctx, "job", baton.JobAttempts(-1)))).Message, "JobAttempts is -1")
+		contains(t, details(t, errorOf(q.Push(ctx, "job", baton.JobTimeLimit(-time.Second)))).Message, "JobTimeLimit is -1s")
+	})
+	run("an old cluster gets no options", func(ctx context.Context, t *testing.T, q queueFixture) {
+		old := withoutJobOptions(t, q.server).Queue(q.name)
+		is(t, errorOf(old.Push(ctx, "job", baton.JobAttempts(2))), baton.ErrUnsupported)
+		is(t, errorOf(old.SetPolicy(ctx, baton.QueuePolicy{RateLimit: 1})), baton.ErrUnsupported)
+		must(old.Push(ctx, "job", baton.JobAttempts(0)))(t)
+		w := startWorker[string](ctx, t, old)
+		receive(t, w.attempts).result <- baton.Postpone(0)
+		is(t, receive(t, w.errors), baton.ErrUnsupported)
+		contains(t, receive(t, w.attempts).LastError, "job-options")
+	})
+}

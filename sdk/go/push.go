@@ -1,0 +1,162 @@
+package baton
+
+import (
+	"context"
+	"encoding/json"
+	"math"
+	"time"
+)
+
+// A PushOption configures a job.
+type PushOption func(object)
+
+// Priority sets the priority, from 0 (first) to 65535 (last). Default: 1000.
+func Priority(priority int) PushOption { return func(job object) { job["priority"] = priority } }
+
+// Delay makes the job available only after d. It cannot be combined with [JobGroup].
+func Delay(d time.Duration) PushOption {
+	return func(job object) { job["delay_ms"] = millis(max(d, 0)) }
+}
+
+// JobGroup sets the ordering group. The jobs of a group run one at a time, in push order.
+func JobGroup(group string) PushOption { return func(job object) { job["group"] = group } }
+
+// JobKey sets the deduplication key. Nothing is pushed while the queue has a job with the same key.
+func JobKey(key string) PushOption { return func(job object) { job["key"] = key } }
+
+// StartAt makes the job available at t, by the server's clock. A past time means now, and the zero time has no effect. It
+// cannot be combined with [Delay] or [JobGroup].
+func StartAt(t time.Time) PushOption {
+	var ms int64
+	if !t.IsZero() {
+		// Rounding up keeps the job from starting early.
+		ms = max(t.Add(time.Millisecond-1).UnixMilli(), 1)
+	}
+	return optionalField("start_ms", ms)
+}
+
+// JobAttempts sets the number of attempts after which the job is dead-lettered. Unless n is 0, it overrides the worker's
+// [Attempts] and the queue's policy.
+func JobAttempts(n int) PushOption { return optionalField("attempts", int64(n)) }
+
+// JobTimeLimit sets the maximum duration of each attempt. Unless d is 0, it overrides the worker's [TimeLimit] and the
+// queue's policy.
+func JobTimeLimit(d time.Duration) PushOption { return optionalField("time_limit_ms", millis(d)) }
+
+// optionalField omits a zero value, so that the push does not need the capability job-options for it.
+func optionalField[T comparable](name string, value T) PushOption {
+	return func(job object) {
+		if job[name] = value; value == *new(T) {
+			delete(job, name)
+		}
+	}
+}
+
+// NewJob is a job for [Queue.PushMany], with the arguments of [Queue.Push].
+type NewJob struct {
+	Payload any
+	Options []PushOption
+}
+
+func (j NewJob) encode() (object, error) {
+	data, err := encodeContent("payload", j.Payload)
+	if err != nil {
+		return nil, err
+	}
+	job := object{"data": data}
+	for _, option := range j.Options {
+		option(job)
+	}
+	if n, _ := job["attempts"].(int64); n < 0 || n > math.MaxUint32 {
+		return nil, newError(ErrInvalid, "JobAttempts is %d, but must be between 0 and %d", n, uint32(math.MaxUint32))
+	}
+	if ms, set := job["time_limit_ms"].(int64); set {
+		err = checkDuration("JobTimeLimit", fromMillis(ms))
+	}
+	return job, err
+}
+
+// encodeContent encodes a payload or an output. The result may alias value.
+func encodeContent(what string, value any) ([]byte, error) {
+	switch value := value.(type) {
+	case string:
+		return []byte(value), nil
+	case []byte:
+		return value, nil
+	}
+	data, err := json.Marshal(value)
+	if err != nil {
+		return nil, newError(ErrInvalid, "cannot encode the %s as JSON: %v", what, err)
+	}
+	return data, nil
+}
+
+// decodeContent reverses [encodeContent].
+func decodeContent(what string, data []byte, out any) error {
+	switch out := out.(type) {
+	case *string:
+		*out = string(data)
+	case *[]byte:
+		*out = data
+	default:
+		if err := json.Unmarshal(data, out); err != nil {
+			return newError(ErrInvalid, "cannot decode the %s as JSON: %v", what, err)
+		}
+	}
+	return nil
+}
+
+// Pushed is the result of a push.
+type Pushed struct {
+	// ID identifies the job within its queue.
+	ID string
+	// Existed reports that nothing was pushed, because the job with this ID has the same [JobKey].
+	Existed bool
+}
+
+// Push enqueues a job. A payload of type string or []byte is stored as it is, and any other payload as JSON.
+func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (Pushed, error) {
+	body, err := q.prepare(ctx, NewJob{payload, options})
+	if err != nil {
+		return Pushed{}, err
+	}
+	body["queue"] = q.name
+	var pushed Pushed
+	err = q.c.t.write(ctx, "/v1/queue/push", body, &pushed)
+	return pushed, err
+}
+
+// PushMany enqueues several jobs in order. It enqueues none if a job is invalid or the queue is too full.
+func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
+	encoded := make([]object, len(jobs))
+	for i, job := range jobs {
+		var err error
+		if encoded[i], err = q.prepare(ctx, job); err != nil {
+			return nil, err
+		}
+	}
+	var response struct{ Jobs []Pushed }
+	err := q.c.t.write(ctx, "/v1/queue/push-all", object{"queue": q.name, "jobs": encoded}, &response)
+	return response.Jobs, err
+}
+
+// gatedOptions lists the fields of a job that need the capability job-options.
+var gatedOptions = []struct{ field, option string }{
+	{"attempts", "JobAttempts"},
+	{"time_limit_ms", "JobTimeLimit"},
+	{"start_ms", "StartAt"},
+}
+
+// prepare encodes a job, and checks that the cluster supports its options.
+func (q *Queue) prepare(ctx context.Context, job NewJob) (object, error) {
+	body, err := job.encode()
+	if err != nil {
+		return nil, err
+	}
+	for _, gated := range gatedOptions {
+		if body[gated.field] != nil {
+			return body, q.c.requireJobOptions(ctx, gated.option)
+		}
+	}
+	return body, nil
+}
