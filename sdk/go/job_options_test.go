@@ -113,3 +113,25 @@ func TestJobOptions(t *testing.T) {
 		contains(t, receive(t, w.attempts).LastError, "job-options")
 	})
 }
+
+func TestDeduplicationModes(t *testing.T) {
+	run := queueTests(t)
+	run("Replace updates a waiting job", func(ctx context.Context, t *testing.T, q queueFixture) {
+		first := must(q.Push(ctx, "old", baton.JobKey("k")))(t)
+		second := must(q.Push(ctx, "new", baton.JobKey("k"), baton.OnDuplicate(baton.DuplicateReplace)))(t)
+		equal(t, second, baton.Pushed{ID: first.ID, Existed: true})
+		equal(t, receive(t, startWorker[string](ctx, t, q.Queue).attempts).Payload, "new")
+	})
+	run("RunAfter follows a running job", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.Push(ctx, "old", baton.JobKey("k")))(t)
+		w := startWorker[string](ctx, t, q.Queue)
+		running := receive(t, w.attempts)
+		equal(t, must(q.Push(ctx, "skipped", baton.JobKey("k"), baton.OnDuplicate(baton.DuplicateSkip)))(t).Existed, true)
+		equal(t, must(q.Push(ctx, "new", baton.JobKey("k"), baton.OnDuplicate(baton.DuplicateRunAfter)))(t).Existed, false)
+		running.result <- nil
+		equal(t, receive(t, w.attempts).Payload, "new")
+	})
+	run("an unknown mode is rejected", func(ctx context.Context, t *testing.T, q queueFixture) {
+		is(t, errorOf(q.Push(ctx, "job", baton.JobKey("k"), baton.OnDuplicate("merge"))), baton.ErrInvalid)
+	})
+}

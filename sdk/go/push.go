@@ -21,8 +21,30 @@ func Delay(d time.Duration) PushOption {
 // JobGroup sets the ordering group. The jobs of a group run one at a time, in push order.
 func JobGroup(group string) PushOption { return func(job object) { job["group"] = group } }
 
-// JobKey sets the deduplication key. Nothing is pushed while the queue has a job with the same key.
+// JobKey sets the deduplication key. Nothing is pushed while the queue has a job with the same key; see also [OnDuplicate].
 func JobKey(key string) PushOption { return func(job object) { job["key"] = key } }
+
+// DuplicateMode selects the effect of a push whose [JobKey] is in use.
+type DuplicateMode string
+
+// The deduplication modes.
+const (
+	// DuplicateSkip pushes nothing.
+	DuplicateSkip DuplicateMode = "SKIP"
+	// DuplicateRunAfter pushes nothing unless the existing job is running. The new job then starts after that job has ended.
+	DuplicateRunAfter DuplicateMode = "RUN_AFTER"
+	// DuplicateReplace is like DuplicateRunAfter, but a job that is still waiting gets the new payload, headers, limits and
+	// start time. A job in retry backoff, or one that was delayed by a push with DuplicateSkip, gets only the payload.
+	DuplicateReplace DuplicateMode = "REPLACE"
+)
+
+// OnDuplicate sets the deduplication mode of a push with a [JobKey]. Default: [DuplicateSkip].
+func OnDuplicate(mode DuplicateMode) PushOption {
+	if mode == DuplicateSkip {
+		mode = ""
+	}
+	return optionalField("on_duplicate", mode)
+}
 
 // StartAt makes the job available at t, by the server's clock. A past time means now, and the zero time has no effect. It
 // cannot be combined with [Delay] or [JobGroup].
@@ -110,7 +132,7 @@ func decodeContent(what string, data []byte, out any) error {
 type Pushed struct {
 	// ID identifies the job within its queue.
 	ID string
-	// Existed reports that nothing was pushed, because the job with this ID has the same [JobKey].
+	// Existed reports that no job was added, because the job with this ID has the same [JobKey].
 	Existed bool
 }
 
@@ -145,6 +167,7 @@ var gatedOptions = []struct{ field, option string }{
 	{"attempts", "JobAttempts"},
 	{"time_limit_ms", "JobTimeLimit"},
 	{"start_ms", "StartAt"},
+	{"on_duplicate", "OnDuplicate"},
 }
 
 // prepare encodes a job, and checks that the cluster supports its options.
