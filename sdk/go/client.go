@@ -15,6 +15,7 @@ type Client struct {
 	ttl, stopMargin, closeTimeout time.Duration
 	label                         string
 	hooks                         []Hook
+	pushMiddleware                []PushMiddleware
 	states                        stateTracker
 	// hasJobOptions caches only a positive result, because the cluster can be upgraded.
 	hasJobOptions atomic.Bool
@@ -51,7 +52,7 @@ func New(options Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{t: t, ttl: options.TTL, stopMargin: options.StopMargin, closeTimeout: options.CloseTimeout, label: options.Label}
-	c.hooks = slices.Clone(options.Hooks)
+	c.hooks, c.pushMiddleware = slices.Clone(options.Hooks), slices.Clone(options.PushMiddleware)
 	c.states = stateTracker{log: t.log, state: StateIdle, listeners: map[*listener[State]]bool{}}
 	for _, hook := range c.hooks {
 		if hook.OnState != nil {

@@ -12,6 +12,8 @@ import (
 type Job[T any] struct {
 	// Payload is the job's content. It is decoded from JSON unless T is string or []byte.
 	Payload T
+	// Queue is the name of the job's queue.
+	Queue string
 	// ID identifies the job within its queue.
 	ID string
 	// Token is the fencing token of the claim. Each attempt has a higher one.
@@ -27,6 +29,8 @@ type Job[T any] struct {
 	// EnqueuedAt is when the job was pushed. For the job of a [Schedule] it is the tick, however late the job runs. It is zero
 	// if the producer did not record the time.
 	EnqueuedAt time.Time
+	// Headers has the values of [Header] and of the push middleware. It is nil if there are none.
+	Headers map[string]string
 
 	claim *claim
 }
@@ -74,6 +78,7 @@ type wireJob struct {
 	Enqueued       int64  `json:"enqueued_ms,string"`
 	MaxAttempts    int    `json:"max_attempts"`
 	TimeLimit      int64  `json:"time_limit_ms"`
+	Headers        map[string]string
 }
 
 // wireContent is a payload, which the server returns as text if it is valid UTF-8.

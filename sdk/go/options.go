@@ -60,6 +60,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Hooks observe the session, acquisitions, holds and jobs.
 	Hooks []Hook
+	// PushMiddleware runs in order, once for each job that the client pushes.
+	PushMiddleware []PushMiddleware
 }
 
 // String describes the options without credentials.

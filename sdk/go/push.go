@@ -168,11 +168,12 @@ var gatedOptions = []struct{ field, option string }{
 	{"time_limit_ms", "JobTimeLimit"},
 	{"start_ms", "StartAt"},
 	{"on_duplicate", "OnDuplicate"},
+	{"headers", "a job with headers"},
 }
 
 // prepare encodes a job, and checks that the cluster supports its options.
 func (q *Queue) prepare(ctx context.Context, job NewJob) (object, error) {
-	body, err := job.encode()
+	body, err := q.c.encodeJob(ctx, q.name, job)
 	if err != nil {
 		return nil, err
 	}

@@ -30,6 +30,12 @@ func checkText(field string, value any) error {
 		return checkEach(field, value)
 	case []object:
 		return checkEach(field, value)
+	case map[string]string:
+		for name, text := range value {
+			if err := checkEach(field, []string{name, text}); err != nil {
+				return err
+			}
+		}
 	case object:
 		for name, member := range value {
 			if err := checkText(name, member); err != nil {

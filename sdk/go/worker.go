@@ -83,28 +83,19 @@ func checkNotNegative(name string, d time.Duration) error {
 // queue, and fails with [ErrLost].
 func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *Job[T]) error, options ...WorkOption) error {
 	w := &worker{Queue: q, concurrency: 1, grace: 30 * time.Second}
-	w.handle = func(m wireJob, c *claim) error {
-		job := &Job[T]{
-			ID: m.ID, Token: m.Token, Attempt: m.Attempt, LastError: m.LastError, Group: m.Group, Key: m.Key,
-			MaxAttempts: cmp.Or(m.MaxAttempts, w.attemptLimit(), w.policy.Load().Attempts), EnqueuedAt: optionalTime(m.Enqueued), claim: c,
-		}
-		if err := decodeContent("payload", m.content(), &job.Payload); err != nil {
-			return Permanent(err)
-		}
-		return handler(c.ctx, job)
-	}
 	for _, option := range options {
 		if err := option(w); err != nil {
 			return err
 		}
 	}
-	w.enclosing = enclosureOf(ctx)
+	w.handler, w.enclosing = w.wrap(NewHandler(handler)), enclosureOf(ctx)
 	return w.enclosing.explain(w.run(ctx))
 }
 
 type worker struct {
 	*Queue
-	handle                func(wireJob, *claim) error
+	handler               Handler
+	middleware            []Middleware
 	concurrency, attempts int
 	grace, timeLimit      time.Duration
 	onError               func(error)
@@ -256,7 +247,11 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 	if c.timeLimit > 0 {
 		defer time.AfterFunc(c.timeLimit, func() { c.lose(c.timeLimitLoss()) }).Stop()
 	}
-	result = w.handle(job, c)
+	result = w.handler(c.ctx, &Job[[]byte]{
+		Payload: job.content(), Queue: c.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
+		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(), w.policy.Load().Attempts),
+		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), Headers: job.Headers, claim: c,
+	})
 }
 
 func (w *worker) reportJob(c *claim, err error) {
