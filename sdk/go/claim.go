@@ -13,6 +13,12 @@ type claimID struct {
 	Token     int64 `json:"fencing_token,string"`
 }
 
+// address adds the fields that identify the claim to a request.
+func (id claimID) address(body object) object {
+	body["queue"], body["id"], body["fencing_token"] = id.Queue, id.ID, id.Token
+	return body
+}
+
 // claimList is the message Claims.
 type claimList struct {
 	Revision int64 `json:",string"`
@@ -36,7 +42,9 @@ type claim struct {
 	id claimID
 
 	// The session's mutex guards the remaining fields.
-	results map[string][]byte
+	results  map[string][]byte
+	output   []byte // nil if there is none
+	progress progressReport
 }
 
 // newClaim registers a claimed job. The caller must call forget.
@@ -129,16 +137,31 @@ func (s *session) returnStrays() {
 
 // settle reports the outcome of a job through /v1/queue/VERB, for as long as the session lives.
 func (s *session) settle(id claimID, verb string, body object) error {
-	body["queue"], body["id"], body["fencing_token"] = id.Queue, id.ID, id.Token
-	return s.deliver(request{path: "/v1/queue/" + verb, body: body, id: newRequestID()}, nil)
+	return s.deliver(request{path: "/v1/queue/" + verb, body: id.address(body), id: newRequestID()}, nil)
 }
 
-func (c *claim) encodeResults() []object {
+// amend changes the acknowledgement under the session's mutex, unless the handler has returned.
+func (c *claim) amend(change func() error) error {
+	c.s.lock()
+	defer c.s.unlock()
+	if c.finished {
+		return c.ended
+	}
+	return change()
+}
+
+// acknowledgement returns the fields of an AcknowledgeJob request, and whether it writes keys outside the job's queue.
+func (c *claim) acknowledgement() (body object, writes bool) {
 	c.s.lock()
 	defer c.s.unlock()
 	results := make([]object, 0, len(c.results))
 	for key, value := range c.results {
 		results = append(results, object{"key": key, "data": value})
 	}
-	return results
+	body = object{"results": results}
+	// A cluster without the capability retains no job, so it has no use for the output.
+	if c.output != nil && c.hasJobOptions {
+		body["output"] = object{"data": c.output}
+	}
+	return body, len(results) > 0
 }

@@ -33,6 +33,8 @@ var (
 	ErrQuotaExceeded = errors.New("quota exceeded")
 	// ErrQueueFull means that the queue's capacity would be exceeded.
 	ErrQueueFull = errors.New("queue full")
+	// ErrJobDead means that the awaited job was dead-lettered. The message has its last error.
+	ErrJobDead = errors.New("job dead-lettered")
 	// ErrClosed means that the client or the registration has been closed.
 	ErrClosed = errors.New("closed")
 )

@@ -68,6 +68,25 @@ func (j *Job[T]) SetResult(key string, value []byte) {
 	j.claim.results[key] = bytes.Clone(value)
 }
 
+const outputBytesMax = 64 << 10
+
+// SetOutput sets the job's result for [Queue.Wait] and [Queue.Job]. It is encoded like a payload, is stored with the
+// acknowledgement, and is dropped unless the queue's policy has a [QueuePolicy.CompletedRetention]. SetOutput fails with
+// [ErrInvalid] above 64 KiB, and with [ErrLost] after the handler has returned.
+func (j *Job[T]) SetOutput(value any) error {
+	data, err := encodeContent("output", value)
+	switch {
+	case len(data) > outputBytesMax:
+		return newError(ErrInvalid, "the output has %d bytes, but must have at most %d; store it elsewhere and output a reference", len(data), outputBytesMax)
+	case err != nil || j.claim == nil:
+		return err
+	}
+	return j.claim.amend(func() error {
+		j.claim.output = append([]byte{}, data...)
+		return nil
+	})
+}
+
 // wireJob is the message Job.
 type wireJob struct {
 	wireContent
@@ -94,23 +113,25 @@ func (w wireContent) content() []byte {
 	return []byte(w.Text)
 }
 
-// jobFailure is a handler's error that overrides the queue's retry policy.
-type jobFailure struct {
+// retryOverride is a handler's error that overrides the queue's retry policy.
+type retryOverride struct {
 	error
 	permanent, postponed bool
 	delay                time.Duration
 }
 
-func (f *jobFailure) Unwrap() error { return f.error }
+func (o *retryOverride) Unwrap() error { return o.error }
 
 var errNoReason = errors.New("the handler gave no reason")
 
 // Permanent wraps the error of a handler, so that the job is dead-lettered without further attempts.
-func Permanent(err error) error { return &jobFailure{error: cmp.Or(err, errNoReason), permanent: true} }
+func Permanent(err error) error {
+	return &retryOverride{error: cmp.Or(err, errNoReason), permanent: true}
+}
 
 // RetryIn wraps the error of a handler, so that the next attempt follows after delay instead of the queue's backoff.
 func RetryIn(delay time.Duration, err error) error {
-	return &jobFailure{error: cmp.Or(err, errNoReason), delay: max(delay, 0)}
+	return &retryOverride{error: cmp.Or(err, errNoReason), delay: max(delay, 0)}
 }
 
 // ErrPostponed matches the result of [Postpone], so that middleware can tell it from a failure.
@@ -120,11 +141,11 @@ var ErrPostponed = errors.New("the job is postponed")
 // and is not reported as a failure.
 func Postpone(delay time.Duration) error {
 	// Without a delay, the job would keep its position and be claimed again at once.
-	return &jobFailure{error: ErrPostponed, postponed: true, delay: max(delay, time.Millisecond)}
+	return &retryOverride{error: ErrPostponed, postponed: true, delay: max(delay, time.Millisecond)}
 }
 
 // overrideOf returns the outermost override in the error of a handler, or nil.
-func overrideOf(err error) (override *jobFailure) {
+func overrideOf(err error) (override *retryOverride) {
 	errors.As(err, &override)
 	return override
 }

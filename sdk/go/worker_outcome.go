@@ -38,11 +38,11 @@ func (w *worker) conclude(c *claim, result, signal error) (Outcome, error) {
 }
 
 func (w *worker) acknowledge(c *claim) error {
-	results := c.encodeResults()
-	err := c.s.settle(c.id, "acknowledge", object{"results": results})
+	body, writes := c.acknowledgement()
+	err := c.s.settle(c.id, "acknowledge", body)
 	w.reportJob(c, err)
 	// A quota or a write guard can refuse the results. The job must not stay claimed.
-	if err != nil && (len(results) > 0 || !errors.Is(err, ErrLost)) {
+	if err != nil && (writes || !errors.Is(err, ErrLost)) {
 		w.failRefused(c, err)
 	}
 	return err
