@@ -27,6 +27,7 @@ type claimList struct {
 
 // claimTerms are the settings of a claim, which do not change.
 type claimTerms struct {
+	client *Client
 	// timeLimit is 0 if there is none.
 	timeLimit time.Duration
 	// ownAttempts is the value of [JobAttempts], or 0.
@@ -42,9 +43,10 @@ type claim struct {
 	id claimID
 
 	// The session's mutex guards the remaining fields.
-	results  map[string][]byte
-	output   []byte // nil if there is none
-	progress progressReport
+	results   map[string][]byte
+	output    []byte // nil if there is none
+	progress  progressReport
+	followUps followUps
 }
 
 // newClaim registers a claimed job. The caller must call forget.
@@ -150,7 +152,7 @@ func (c *claim) amend(change func() error) error {
 	return change()
 }
 
-// acknowledgement returns the fields of an AcknowledgeJob request, and whether it writes keys outside the job's queue.
+// acknowledgement returns the fields of an AcknowledgeJob request, and whether it has results or follow-ups.
 func (c *claim) acknowledgement() (body object, writes bool) {
 	c.s.lock()
 	defer c.s.unlock()
@@ -163,5 +165,8 @@ func (c *claim) acknowledgement() (body object, writes bool) {
 	if c.output != nil && c.hasJobOptions {
 		body["output"] = object{"data": c.output}
 	}
-	return body, len(results) > 0
+	if len(c.followUps.jobs) > 0 {
+		body["follow_ups"] = c.followUps.jobs
+	}
+	return body, len(results)+len(c.followUps.jobs) > 0
 }

@@ -60,7 +60,7 @@ type Options struct {
 	Logger *slog.Logger
 	// Hooks observe the session, acquisitions, holds and jobs.
 	Hooks []Hook
-	// PushMiddleware runs in order, once for each job that the client pushes.
+	// PushMiddleware runs in order, once for each job that the client pushes, including those of [Job.ThenPush].
 	PushMiddleware []PushMiddleware
 }
 

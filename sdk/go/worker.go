@@ -199,7 +199,7 @@ func (w *worker) poll(ctx context.Context, most int) error {
 	w.policy.Store(&policy)
 	for _, job := range response.Jobs {
 		_ = w.slots.acquire(context.Background())
-		terms := claimTerms{cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), job.MaxAttempts, response.HasJobOptions}
+		terms := claimTerms{w.c, cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), job.MaxAttempts, response.HasJobOptions}
 		c := s.newClaim(context.WithoutCancel(ctx), claimID{w.name, job.ID, job.Token}, terms)
 		w.handlers.Add(1)
 		go w.process(ctx, job, c)

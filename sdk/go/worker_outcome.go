@@ -41,7 +41,7 @@ func (w *worker) acknowledge(c *claim) error {
 	body, writes := c.acknowledgement()
 	err := c.s.settle(c.id, "acknowledge", body)
 	w.reportJob(c, err)
-	// A quota or a write guard can refuse the results. The job must not stay claimed.
+	// A quota, a write guard or a full queue can refuse the results and follow-ups. The job must not stay claimed.
 	if err != nil && (writes || !errors.Is(err, ErrLost)) {
 		w.failRefused(c, err)
 	}
