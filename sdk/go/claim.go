@@ -27,7 +27,7 @@ type claimList struct {
 
 // claimTerms are the settings of a claim, which do not change.
 type claimTerms struct {
-	client *Client
+	source *source
 	// timeLimit is 0 if there is none.
 	timeLimit time.Duration
 	// ownAttempts is the value of [JobAttempts], or 0.

@@ -38,7 +38,7 @@ func (j *Job[T]) ThenPush(ctx context.Context, queue string, payload any, option
 		return noJobOptionsError("ThenPush")
 	}
 	queue = cmp.Or(queue, c.id.Queue)
-	job, err := c.client.encodeJob(ctx, queue, NewJob{payload, options})
+	job, err := c.source.c.encodeJob(ctx, queue, NewJob{payload, options})
 	if err != nil {
 		return err
 	}

@@ -6,18 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
 const (
 	defaultAttempts = 25
-	claimBatchMax   = 60
 	// giveUpTime is how long Close allows after the grace period for a handler to give up and for its job to be returned.
 	giveUpTime = time.Second
 )
 
-// A WorkOption configures [Work].
+// A WorkOption configures [Work] or [Client.WorkQueues].
 type WorkOption func(*worker) error
 
 // Concurrency sets the maximum number of handlers that run at a time. Default: 1.
@@ -82,19 +80,45 @@ func checkNotNegative(name string, d time.Duration) error {
 // such as [ErrDenied]. If ctx carries a hold that is lost, Work signals the handlers at once, returns their jobs to the
 // queue, and fails with [ErrLost].
 func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *Job[T]) error, options ...WorkOption) error {
-	w := &worker{Queue: q, concurrency: 1, grace: 30 * time.Second}
+	return q.c.WorkQueues(ctx, []Route{{Queue: q.name, Handler: NewHandler(handler)}}, options...)
+}
+
+// Route assigns a handler to one queue of [Client.WorkQueues].
+type Route struct {
+	Queue string
+	// Weight is the queue's share of the claims, relative to the other queues that have jobs. Default: 1.
+	Weight int
+	// Handler is usually the result of [NewHandler]. Several routes can share one.
+	Handler Handler
+}
+
+// WorkQueues is like [Work] for up to 4096 queues, which share one [Concurrency] and one long poll. It selects each queue at
+// random, in proportion to its weight, so no queue starves.
+func (c *Client) WorkQueues(ctx context.Context, routes []Route, options ...WorkOption) error {
+	w := &worker{c: c, concurrency: 1, grace: 30 * time.Second, sources: map[string]*source{}, enclosing: enclosureOf(ctx)}
 	for _, option := range options {
 		if err := option(w); err != nil {
 			return err
 		}
 	}
-	w.handler, w.enclosing = w.wrap(NewHandler(handler)), enclosureOf(ctx)
+	if len(routes) == 0 {
+		return newError(ErrInvalid, "WorkQueues needs at least one route")
+	}
+	for _, route := range routes {
+		if err := w.addSource(route); err != nil {
+			return err
+		}
+	}
 	return w.enclosing.explain(w.run(ctx))
 }
 
 type worker struct {
-	*Queue
-	handler               Handler
+	c       *Client
+	sources map[string]*source
+	// only is the source of a worker with one queue, and is otherwise nil.
+	only *source
+	// weights has a WeightedQueue message for each source.
+	weights               []object
 	middleware            []Middleware
 	concurrency, attempts int
 	grace, timeLimit      time.Duration
@@ -103,9 +127,10 @@ type worker struct {
 
 	slots    semaphore
 	handlers sync.WaitGroup
-	policy   atomic.Pointer[QueuePolicy] // nil before the first response
 	// graceOver ends when the handlers of a stopping worker must give up.
 	graceOver context.Context
+	// misses counts the consecutive polls that found the selected queue empty. Only claimJobs uses it.
+	misses int
 }
 
 func (w *worker) run(ctx context.Context) error {
@@ -139,82 +164,6 @@ func (w *worker) run(ctx context.Context) error {
 	return err
 }
 
-// claimJobs polls until ctx ends, or until an error that retrying does not fix.
-func (w *worker) claimJobs(ctx context.Context) error {
-	for failures := 0; w.slots.acquire(ctx) == nil && ctx.Err() == nil; {
-		// Only this goroutine takes slots, so the free ones stay free.
-		w.slots.release()
-		err := w.poll(ctx, min(cap(w.slots)-len(w.slots), claimBatchMax))
-		switch kind := detailsOf(err).Kind; {
-		case err == nil, ctx.Err() != nil:
-			failures = 0
-		case kind == ErrDenied, kind == ErrInvalid, kind == ErrUnsupported:
-			return err
-		default:
-			w.report(err)
-			sleep(ctx, backoff(failures))
-			failures++
-		}
-	}
-	return nil
-}
-
-type pollResponse struct {
-	Jobs          []wireJob
-	Policy        wirePolicy
-	HasJobOptions bool `json:"has_job_options"`
-}
-
-// poll claims up to most jobs and starts their handlers.
-func (w *worker) poll(ctx context.Context, most int) error {
-	s, err := w.c.session(ctx)
-	if err != nil {
-		return err
-	}
-	defer s.beginPoll()()
-	body := object{"queue": w.name, "session": s.id, "client_renews": true, "value": w.c.label, "most": 0}
-	req := request{path: "/v1/queue/next", body: body}
-	// The first call claims nothing, because the limit on attempts depends on the policy that it returns.
-	if w.policy.Load() != nil {
-		body["most"], body["wait_ms"], body["attempts"] = most, millis(longPoll), w.attemptLimit()
-		req.id, req.lane, req.wait, req.persistent = newRequestID(), laneLong, longPoll, true
-	}
-	var response pollResponse
-	if _, err = s.call(ctx, req, &response); err != nil {
-		if !s.alive() {
-			// The next poll opens a new session.
-			return nil
-		}
-		if req.id == "" || !detailsOf(err).inDoubt {
-			return err
-		}
-		// The poll may have claimed jobs, which would stay claimed for as long as the session lives.
-		body["abandon"], req.wait, response = true, 0, pollResponse{}
-		if failure := s.deliver(req, &response); failure != nil {
-			w.report(fmt.Errorf("cannot abandon a poll: %w", failure))
-			return err
-		}
-	}
-	policy := response.Policy.toPolicy()
-	w.policy.Store(&policy)
-	for _, job := range response.Jobs {
-		_ = w.slots.acquire(context.Background())
-		terms := claimTerms{w.c, cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), job.MaxAttempts, response.HasJobOptions}
-		c := s.newClaim(context.WithoutCancel(ctx), claimID{w.name, job.ID, job.Token}, terms)
-		w.handlers.Add(1)
-		go w.process(ctx, job, c)
-	}
-	return err
-}
-
-// attemptLimit returns the attempts field of a request, in which 0 selects the policy's limit.
-func (w *worker) attemptLimit() int {
-	if w.attempts == 0 && w.policy.Load().Attempts == 0 {
-		return defaultAttempts
-	}
-	return w.attempts
-}
-
 // dismissal is the loss that signals a handler at the end of the grace period. The job is still claimed.
 func dismissal() *Error { return lostError(LossClaimEnded, "the worker is stopping") }
 
@@ -223,11 +172,11 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 	defer w.handlers.Done()
 	defer w.slots.release()
 	defer c.forget()
-	work := &activity{kind: "job of queue", name: w.name, owned: &c.ownership, goroutine: goroutineID()}
+	work := &activity{kind: "job of queue", name: c.id.Queue, owned: &c.ownership, goroutine: goroutineID()}
 	begun := w.c.activities.begin(work)
 	defer w.c.activities.end(work)
 
-	observed := w.c.observe(c.ctx, Operation{OperationJob, "queue", w.name, job.Token, job.ID})
+	observed := w.c.observe(c.ctx, Operation{OperationJob, "queue", c.id.Queue, job.Token, job.ID})
 	// This result remains if the handler calls runtime.Goexit.
 	result := errors.New("the handler exited its goroutine")
 	defer func() {
@@ -247,23 +196,27 @@ func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
 	if c.timeLimit > 0 {
 		defer time.AfterFunc(c.timeLimit, func() { c.lose(c.timeLimitLoss()) }).Stop()
 	}
-	result = w.handler(c.ctx, &Job[[]byte]{
+	result = c.source.handler(c.ctx, &Job[[]byte]{
 		Payload: job.content(), Queue: c.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
-		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(), w.policy.Load().Attempts),
+		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(c.source), c.source.policy.Load().Attempts),
 		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), Headers: job.Headers, claim: c,
 	})
 }
 
 func (w *worker) reportJob(c *claim, err error) {
 	if err != nil {
-		w.report(fmt.Errorf("job %s: %w", c.id.ID, err))
+		w.report(c.id.Queue, fmt.Errorf("job %s: %w", c.id.ID, err))
 	}
 }
 
-func (w *worker) report(err error) {
+// report passes on an error that the worker survives. queue is empty if the error concerns all queues.
+func (w *worker) report(queue string, err error) {
 	if w.onError != nil {
+		if w.only == nil && queue != "" {
+			err = fmt.Errorf("queue %q: %w", queue, err)
+		}
 		w.onError(err)
 		return
 	}
-	w.c.t.log.Warn("baton: worker error", "queue", w.name, "error", err)
+	w.c.t.log.Warn("baton: worker error", "queue", queue, "error", err)
 }

@@ -78,7 +78,7 @@ func (w *worker) fail(c *claim, cause error) {
 // failure returns the fields of a FailJob request.
 func (w *worker) failure(c *claim, cause error) object {
 	// A worker's limit of 1 would dead-letter the job in spite of its own limit.
-	body := object{"reason": displayText(cause), "attempts": cmp.Or(c.ownAttempts, w.attemptLimit())}
+	body := object{"reason": displayText(cause), "attempts": cmp.Or(c.ownAttempts, w.attemptLimit(c.source))}
 	switch override := overrideOf(cause); {
 	case override == nil:
 	case override.permanent:
