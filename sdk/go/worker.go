@@ -95,14 +95,14 @@ type Route struct {
 // WorkQueues is like [Work] for up to 4096 queues, which share one [Concurrency] and one long poll. It selects each queue at
 // random, in proportion to its weight, so no queue starves.
 func (c *Client) WorkQueues(ctx context.Context, routes []Route, options ...WorkOption) error {
-	w := &worker{c: c, concurrency: 1, grace: 30 * time.Second, sources: map[string]*source{}, enclosing: enclosureOf(ctx)}
+	if len(routes) == 0 {
+		return newError(ErrInvalid, "WorkQueues needs at least one route")
+	}
+	w := &worker{Queue: c.Queue(routes[0].Queue), concurrency: 1, grace: 30 * time.Second, sources: map[string]*source{}, enclosing: enclosureOf(ctx)}
 	for _, option := range options {
 		if err := option(w); err != nil {
 			return err
 		}
-	}
-	if len(routes) == 0 {
-		return newError(ErrInvalid, "WorkQueues needs at least one route")
 	}
 	for _, route := range routes {
 		if err := w.addSource(route); err != nil {
@@ -113,10 +113,9 @@ func (c *Client) WorkQueues(ctx context.Context, routes []Route, options ...Work
 }
 
 type worker struct {
-	c       *Client
+	// Queue is that of the first route. It is embedded because apidiff counts it as public, through WorkOption.
+	*Queue
 	sources map[string]*source
-	// only is the source of a worker with one queue, and is otherwise nil.
-	only *source
 	// weights has a WeightedQueue message for each source.
 	weights               []object
 	middleware            []Middleware
@@ -212,7 +211,7 @@ func (w *worker) reportJob(c *claim, err error) {
 // report passes on an error that the worker survives. queue is empty if the error concerns all queues.
 func (w *worker) report(queue string, err error) {
 	if w.onError != nil {
-		if w.only == nil && queue != "" {
+		if len(w.sources) > 1 && queue != "" {
 			err = fmt.Errorf("queue %q: %w", queue, err)
 		}
 		w.onError(err)

@@ -28,11 +28,7 @@ func (w *worker) addSource(route Route) error {
 	case w.sources[route.Queue] != nil:
 		return newError(ErrInvalid, "queue %q must have only one route", route.Queue)
 	}
-	src := &source{c: w.c, name: route.Queue, handler: w.wrap(route.Handler)}
-	w.sources[src.name], w.only = src, src
-	if len(w.sources) > 1 {
-		w.only = nil
-	}
+	w.sources[route.Queue] = &source{c: w.c, name: route.Queue, handler: w.wrap(route.Handler)}
 	w.weights = append(w.weights, object{"queue": route.Queue, "weight": cmp.Or(route.Weight, 1)})
 	return nil
 }
@@ -65,9 +61,9 @@ func (w *worker) claimJobs(ctx context.Context) error {
 
 // poll waits for jobs, claims them and starts their handlers. It returns the queue that it polled, or "".
 func (w *worker) poll(ctx context.Context) (queue string, err error) {
-	if w.only != nil {
-		_, err = w.claimFrom(ctx, w.only, claimBatchMax, longPoll)
-		return w.only.name, err
+	if len(w.sources) == 1 {
+		_, err = w.claimFrom(ctx, w.sources[w.name], claimBatchMax, longPoll)
+		return w.name, err
 	}
 	src, err := w.selectSource(ctx)
 	if src == nil {
