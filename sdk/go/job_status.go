@@ -151,6 +151,12 @@ func (q *Queue) Wait(ctx context.Context, id string, output any) error {
 	body := object{"queue": q.name, "id": id, "wait_ms": millis(longPoll)}
 	req := request{path: "/v1/queue/wait", body: body, lane: laneLong, wait: longPoll, persistent: true}
 	err := q.c.requireJobOptions(ctx, "Wait")
+	for isOutage(err) && sleep(ctx, backoff(0)) {
+		err = q.c.requireJobOptions(ctx, "Wait")
+	}
+	if isOutage(err) {
+		err = contextError(ctx)
+	}
 	for err == nil {
 		var info JobInfo
 		switch info, err = q.lookUp(ctx, id, req); {
