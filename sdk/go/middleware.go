@@ -26,7 +26,7 @@ func NewHandler[T any](handler func(context.Context, *Job[T]) error) Handler {
 // it. The context that it passes on must derive from the one that it received.
 type Middleware func(next Handler) Handler
 
-// Use adds middleware to a worker. The first one is the outermost.
+// Use adds middleware to a worker. The first one is the outermost. Each is called once per queue, when the worker starts.
 func Use(middleware ...Middleware) WorkOption {
 	return func(w *worker) error {
 		w.middleware = append(w.middleware, middleware...)
