@@ -313,9 +313,12 @@ pub struct QueueStep {
     /// Workers to claim jobs for: first the caller, then waiters in the order of the wait queue.
     #[prost(message, repeated, tag = "7")]
     pub claims: ::prost::alloc::vec::Vec<QueueClaim>,
+    /// Whether the planner follows the rules of feature level 14, without which it ignores the options of jobs and policies.
+    #[prost(bool, tag = "8")]
+    pub has_job_options: bool,
 }
 /// A new job. Empty and zero fields mean "none".
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueuePush {
     #[prost(bytes = "bytes", tag = "1")]
     pub payload: ::prost::bytes::Bytes,
@@ -329,8 +332,21 @@ pub struct QueuePush {
     /// Deduplication key.
     #[prost(string, tag = "5")]
     pub key: ::prost::alloc::string::String,
+    /// This and the following fields need `has_job_options`.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(uint32, tag = "7")]
+    pub attempts: u32,
+    #[prost(uint32, tag = "8")]
+    pub time_limit_ms: u32,
+    /// A `baton.v1.OnDuplicate`.
+    #[prost(int32, tag = "9")]
+    pub on_duplicate: i32,
 }
-/// Ends the claim on a job.
+/// Ends or updates the claim on a job.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueFinish {
     #[prost(string, tag = "1")]
@@ -348,9 +364,20 @@ pub struct QueueFinish {
     /// Maximum number of attempts, or 0 to use the queue's policy.
     #[prost(uint32, tag = "6")]
     pub attempts: u32,
-    /// Replaces the backoff of the queue's policy.
+    /// Replaces the backoff of the queue's policy. For `RETURN`, postpones the job.
     #[prost(uint64, optional, tag = "7")]
     pub retry_ms: ::core::option::Option<u64>,
+    /// This and the following fields need `has_job_options`.
+    #[prost(string, tag = "8")]
+    pub stack_trace: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "9")]
+    pub percent: u32,
+    /// For `ACKNOWLEDGE`, the result to retain.
+    #[prost(bytes = "bytes", optional, tag = "10")]
+    pub output: ::core::option::Option<::prost::bytes::Bytes>,
+    /// For `ACKNOWLEDGE`, steps that only push. They take effect together with the acknowledgement, or not at all.
+    #[prost(message, repeated, tag = "11")]
+    pub follow_ups: ::prost::alloc::vec::Vec<QueueStep>,
 }
 /// Nested message and enum types in `QueueFinish`.
 pub mod queue_finish {
@@ -371,6 +398,14 @@ pub mod queue_finish {
         Fail = 1,
         /// Makes the job available again without counting the attempt.
         Return = 2,
+        /// Fails the attempt if its time limit has passed. This and the following actions need `has_job_options`.
+        Expire = 3,
+        /// Starts the attempt of an isolated job.
+        Start = 4,
+        /// Stores `percent` and `reason` as the job's progress.
+        Progress = 5,
+        /// Sets the time limit to `retry_ms` from now.
+        Extend = 6,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -382,6 +417,10 @@ pub mod queue_finish {
                 Self::Acknowledge => "ACKNOWLEDGE",
                 Self::Fail => "FAIL",
                 Self::Return => "RETURN",
+                Self::Expire => "EXPIRE",
+                Self::Start => "START",
+                Self::Progress => "PROGRESS",
+                Self::Extend => "EXTEND",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -390,6 +429,10 @@ pub mod queue_finish {
                 "ACKNOWLEDGE" => Some(Self::Acknowledge),
                 "FAIL" => Some(Self::Fail),
                 "RETURN" => Some(Self::Return),
+                "EXPIRE" => Some(Self::Expire),
+                "START" => Some(Self::Start),
+                "PROGRESS" => Some(Self::Progress),
+                "EXTEND" => Some(Self::Extend),
                 _ => None,
             }
         }
@@ -423,6 +466,15 @@ pub struct QueueClaim {
     /// delivery is stored there, as if it had proposed the step.
     #[prost(message, optional, tag = "6")]
     pub caller: ::core::option::Option<Caller>,
+    /// Whether the claims get a deadline from `time_limit_ms`, or else from the policy. This and the following fields need
+    /// `has_job_options`.
+    #[prost(bool, tag = "7")]
+    pub enforce_time_limit: bool,
+    #[prost(uint32, tag = "8")]
+    pub time_limit_ms: u32,
+    /// Whether the worker runs suspects alone.
+    #[prost(bool, tag = "9")]
+    pub isolate: bool,
 }
 /// The outcome of a `QueueStep`. It has no payloads, so that it can be stored to deduplicate retries.
 #[derive(Clone, PartialEq, ::prost::Message)]

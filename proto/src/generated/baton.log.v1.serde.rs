@@ -3653,6 +3653,15 @@ impl serde::Serialize for QueueClaim {
         if self.caller.is_some() {
             len += 1;
         }
+        if self.enforce_time_limit {
+            len += 1;
+        }
+        if self.time_limit_ms != 0 {
+            len += 1;
+        }
+        if self.isolate {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueueClaim", len)?;
         if self.lease != 0 {
             #[allow(clippy::needless_borrow)]
@@ -3678,6 +3687,15 @@ impl serde::Serialize for QueueClaim {
         if let Some(v) = self.caller.as_ref() {
             struct_ser.serialize_field("caller", v)?;
         }
+        if self.enforce_time_limit {
+            struct_ser.serialize_field("enforceTimeLimit", &self.enforce_time_limit)?;
+        }
+        if self.time_limit_ms != 0 {
+            struct_ser.serialize_field("timeLimitMs", &self.time_limit_ms)?;
+        }
+        if self.isolate {
+            struct_ser.serialize_field("isolate", &self.isolate)?;
+        }
         struct_ser.end()
     }
 }
@@ -3694,6 +3712,11 @@ impl<'de> serde::Deserialize<'de> for QueueClaim {
             "attempts",
             "waiter",
             "caller",
+            "enforce_time_limit",
+            "enforceTimeLimit",
+            "time_limit_ms",
+            "timeLimitMs",
+            "isolate",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -3704,6 +3727,9 @@ impl<'de> serde::Deserialize<'de> for QueueClaim {
             Attempts,
             Waiter,
             Caller,
+            EnforceTimeLimit,
+            TimeLimitMs,
+            Isolate,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -3731,6 +3757,9 @@ impl<'de> serde::Deserialize<'de> for QueueClaim {
                             "attempts" => Ok(GeneratedField::Attempts),
                             "waiter" => Ok(GeneratedField::Waiter),
                             "caller" => Ok(GeneratedField::Caller),
+                            "enforceTimeLimit" | "enforce_time_limit" => Ok(GeneratedField::EnforceTimeLimit),
+                            "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
+                            "isolate" => Ok(GeneratedField::Isolate),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -3756,6 +3785,9 @@ impl<'de> serde::Deserialize<'de> for QueueClaim {
                 let mut attempts__ = None;
                 let mut waiter__ = None;
                 let mut caller__ = None;
+                let mut enforce_time_limit__ = None;
+                let mut time_limit_ms__ = None;
+                let mut isolate__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Lease => {
@@ -3804,6 +3836,26 @@ impl<'de> serde::Deserialize<'de> for QueueClaim {
                             }
                             caller__ = map_.next_value()?;
                         }
+                        GeneratedField::EnforceTimeLimit => {
+                            if enforce_time_limit__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("enforceTimeLimit"));
+                            }
+                            enforce_time_limit__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::TimeLimitMs => {
+                            if time_limit_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("timeLimitMs"));
+                            }
+                            time_limit_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Isolate => {
+                            if isolate__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isolate"));
+                            }
+                            isolate__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueueClaim {
@@ -3813,6 +3865,9 @@ impl<'de> serde::Deserialize<'de> for QueueClaim {
                     attempts: attempts__.unwrap_or_default(),
                     waiter: waiter__.unwrap_or_default(),
                     caller: caller__,
+                    enforce_time_limit: enforce_time_limit__.unwrap_or_default(),
+                    time_limit_ms: time_limit_ms__.unwrap_or_default(),
+                    isolate: isolate__.unwrap_or_default(),
                 })
             }
         }
@@ -4113,6 +4168,18 @@ impl serde::Serialize for QueueFinish {
         if self.retry_ms.is_some() {
             len += 1;
         }
+        if !self.stack_trace.is_empty() {
+            len += 1;
+        }
+        if self.percent != 0 {
+            len += 1;
+        }
+        if self.output.is_some() {
+            len += 1;
+        }
+        if !self.follow_ups.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueueFinish", len)?;
         if !self.id.is_empty() {
             struct_ser.serialize_field("id", &self.id)?;
@@ -4141,6 +4208,20 @@ impl serde::Serialize for QueueFinish {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("retryMs", ToString::to_string(&v).as_str())?;
         }
+        if !self.stack_trace.is_empty() {
+            struct_ser.serialize_field("stackTrace", &self.stack_trace)?;
+        }
+        if self.percent != 0 {
+            struct_ser.serialize_field("percent", &self.percent)?;
+        }
+        if let Some(v) = self.output.as_ref() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("output", pbjson::private::base64::encode(&v).as_str())?;
+        }
+        if !self.follow_ups.is_empty() {
+            struct_ser.serialize_field("followUps", &self.follow_ups)?;
+        }
         struct_ser.end()
     }
 }
@@ -4160,6 +4241,12 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
             "attempts",
             "retry_ms",
             "retryMs",
+            "stack_trace",
+            "stackTrace",
+            "percent",
+            "output",
+            "follow_ups",
+            "followUps",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -4171,6 +4258,10 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
             Reason,
             Attempts,
             RetryMs,
+            StackTrace,
+            Percent,
+            Output,
+            FollowUps,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -4199,6 +4290,10 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                             "reason" => Ok(GeneratedField::Reason),
                             "attempts" => Ok(GeneratedField::Attempts),
                             "retryMs" | "retry_ms" => Ok(GeneratedField::RetryMs),
+                            "stackTrace" | "stack_trace" => Ok(GeneratedField::StackTrace),
+                            "percent" => Ok(GeneratedField::Percent),
+                            "output" => Ok(GeneratedField::Output),
+                            "followUps" | "follow_ups" => Ok(GeneratedField::FollowUps),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -4225,6 +4320,10 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                 let mut reason__ = None;
                 let mut attempts__ = None;
                 let mut retry_ms__ = None;
+                let mut stack_trace__ = None;
+                let mut percent__ = None;
+                let mut output__ = None;
+                let mut follow_ups__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -4275,6 +4374,34 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::StackTrace => {
+                            if stack_trace__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("stackTrace"));
+                            }
+                            stack_trace__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Percent => {
+                            if percent__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("percent"));
+                            }
+                            percent__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Output => {
+                            if output__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("output"));
+                            }
+                            output__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::BytesDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::FollowUps => {
+                            if follow_ups__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("followUps"));
+                            }
+                            follow_ups__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueueFinish {
@@ -4285,6 +4412,10 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                     reason: reason__.unwrap_or_default(),
                     attempts: attempts__.unwrap_or_default(),
                     retry_ms: retry_ms__,
+                    stack_trace: stack_trace__.unwrap_or_default(),
+                    percent: percent__.unwrap_or_default(),
+                    output: output__,
+                    follow_ups: follow_ups__.unwrap_or_default(),
                 })
             }
         }
@@ -4301,6 +4432,10 @@ impl serde::Serialize for queue_finish::Action {
             Self::Acknowledge => "ACKNOWLEDGE",
             Self::Fail => "FAIL",
             Self::Return => "RETURN",
+            Self::Expire => "EXPIRE",
+            Self::Start => "START",
+            Self::Progress => "PROGRESS",
+            Self::Extend => "EXTEND",
         };
         serializer.serialize_str(variant)
     }
@@ -4315,6 +4450,10 @@ impl<'de> serde::Deserialize<'de> for queue_finish::Action {
             "ACKNOWLEDGE",
             "FAIL",
             "RETURN",
+            "EXPIRE",
+            "START",
+            "PROGRESS",
+            "EXTEND",
         ];
 
         struct GeneratedVisitor;
@@ -4358,6 +4497,10 @@ impl<'de> serde::Deserialize<'de> for queue_finish::Action {
                     "ACKNOWLEDGE" => Ok(queue_finish::Action::Acknowledge),
                     "FAIL" => Ok(queue_finish::Action::Fail),
                     "RETURN" => Ok(queue_finish::Action::Return),
+                    "EXPIRE" => Ok(queue_finish::Action::Expire),
+                    "START" => Ok(queue_finish::Action::Start),
+                    "PROGRESS" => Ok(queue_finish::Action::Progress),
+                    "EXTEND" => Ok(queue_finish::Action::Extend),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -4520,6 +4663,18 @@ impl serde::Serialize for QueuePush {
         if !self.key.is_empty() {
             len += 1;
         }
+        if !self.headers.is_empty() {
+            len += 1;
+        }
+        if self.attempts != 0 {
+            len += 1;
+        }
+        if self.time_limit_ms != 0 {
+            len += 1;
+        }
+        if self.on_duplicate != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueuePush", len)?;
         if !self.payload.is_empty() {
             #[allow(clippy::needless_borrow)]
@@ -4540,6 +4695,18 @@ impl serde::Serialize for QueuePush {
         if !self.key.is_empty() {
             struct_ser.serialize_field("key", &self.key)?;
         }
+        if !self.headers.is_empty() {
+            struct_ser.serialize_field("headers", &self.headers)?;
+        }
+        if self.attempts != 0 {
+            struct_ser.serialize_field("attempts", &self.attempts)?;
+        }
+        if self.time_limit_ms != 0 {
+            struct_ser.serialize_field("timeLimitMs", &self.time_limit_ms)?;
+        }
+        if self.on_duplicate != 0 {
+            struct_ser.serialize_field("onDuplicate", &self.on_duplicate)?;
+        }
         struct_ser.end()
     }
 }
@@ -4555,6 +4722,12 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
             "due",
             "group",
             "key",
+            "headers",
+            "attempts",
+            "time_limit_ms",
+            "timeLimitMs",
+            "on_duplicate",
+            "onDuplicate",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -4564,6 +4737,10 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
             Due,
             Group,
             Key,
+            Headers,
+            Attempts,
+            TimeLimitMs,
+            OnDuplicate,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -4590,6 +4767,10 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                             "due" => Ok(GeneratedField::Due),
                             "group" => Ok(GeneratedField::Group),
                             "key" => Ok(GeneratedField::Key),
+                            "headers" => Ok(GeneratedField::Headers),
+                            "attempts" => Ok(GeneratedField::Attempts),
+                            "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
+                            "onDuplicate" | "on_duplicate" => Ok(GeneratedField::OnDuplicate),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -4614,6 +4795,10 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                 let mut due__ = None;
                 let mut group__ = None;
                 let mut key__ = None;
+                let mut headers__ = None;
+                let mut attempts__ = None;
+                let mut time_limit_ms__ = None;
+                let mut on_duplicate__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Payload => {
@@ -4652,6 +4837,38 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                             }
                             key__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Headers => {
+                            if headers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("headers"));
+                            }
+                            headers__ = Some(
+                                map_.next_value::<std::collections::BTreeMap<_, _>>()?
+                            );
+                        }
+                        GeneratedField::Attempts => {
+                            if attempts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("attempts"));
+                            }
+                            attempts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TimeLimitMs => {
+                            if time_limit_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("timeLimitMs"));
+                            }
+                            time_limit_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::OnDuplicate => {
+                            if on_duplicate__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("onDuplicate"));
+                            }
+                            on_duplicate__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(QueuePush {
@@ -4660,6 +4877,10 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                     due: due__.unwrap_or_default(),
                     group: group__.unwrap_or_default(),
                     key: key__.unwrap_or_default(),
+                    headers: headers__.unwrap_or_default(),
+                    attempts: attempts__.unwrap_or_default(),
+                    time_limit_ms: time_limit_ms__.unwrap_or_default(),
+                    on_duplicate: on_duplicate__.unwrap_or_default(),
                 })
             }
         }
@@ -4695,6 +4916,9 @@ impl serde::Serialize for QueueStep {
         if !self.claims.is_empty() {
             len += 1;
         }
+        if self.has_job_options {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueueStep", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -4723,6 +4947,9 @@ impl serde::Serialize for QueueStep {
         if !self.claims.is_empty() {
             struct_ser.serialize_field("claims", &self.claims)?;
         }
+        if self.has_job_options {
+            struct_ser.serialize_field("hasJobOptions", &self.has_job_options)?;
+        }
         struct_ser.end()
     }
 }
@@ -4740,6 +4967,8 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
             "capacity",
             "finish",
             "claims",
+            "has_job_options",
+            "hasJobOptions",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -4751,6 +4980,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
             Capacity,
             Finish,
             Claims,
+            HasJobOptions,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -4779,6 +5009,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                             "capacity" => Ok(GeneratedField::Capacity),
                             "finish" => Ok(GeneratedField::Finish),
                             "claims" => Ok(GeneratedField::Claims),
+                            "hasJobOptions" | "has_job_options" => Ok(GeneratedField::HasJobOptions),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -4805,6 +5036,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                 let mut capacity__ = None;
                 let mut finish__ = None;
                 let mut claims__ = None;
+                let mut has_job_options__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -4855,6 +5087,12 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                             }
                             claims__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::HasJobOptions => {
+                            if has_job_options__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hasJobOptions"));
+                            }
+                            has_job_options__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueueStep {
@@ -4865,6 +5103,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                     capacity: capacity__.unwrap_or_default(),
                     finish: finish__.unwrap_or_default(),
                     claims: claims__.unwrap_or_default(),
+                    has_job_options: has_job_options__.unwrap_or_default(),
                 })
             }
         }

@@ -760,6 +760,12 @@ pub mod problem {
         ClockSkew = 16,
         /// A member has saved a diverged state, which may hold writes that the cluster lacks.
         DivergedStateSaved = 17,
+        /// A queue has jobs that are still claimed after their time limit.
+        OverdueClaims = 18,
+        /// A schedule has skipped several ticks in a row.
+        ScheduleSkipping = 19,
+        /// Workers of a shard group have recently given up shards because their handlers failed.
+        FailingShards = 20,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -786,6 +792,9 @@ pub mod problem {
                 Self::MemberUnhealthy => "MEMBER_UNHEALTHY",
                 Self::ClockSkew => "CLOCK_SKEW",
                 Self::DivergedStateSaved => "DIVERGED_STATE_SAVED",
+                Self::OverdueClaims => "OVERDUE_CLAIMS",
+                Self::ScheduleSkipping => "SCHEDULE_SKIPPING",
+                Self::FailingShards => "FAILING_SHARDS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -809,6 +818,9 @@ pub mod problem {
                 "MEMBER_UNHEALTHY" => Some(Self::MemberUnhealthy),
                 "CLOCK_SKEW" => Some(Self::ClockSkew),
                 "DIVERGED_STATE_SAVED" => Some(Self::DivergedStateSaved),
+                "OVERDUE_CLAIMS" => Some(Self::OverdueClaims),
+                "SCHEDULE_SKIPPING" => Some(Self::ScheduleSkipping),
+                "FAILING_SHARDS" => Some(Self::FailingShards),
                 _ => None,
             }
         }
@@ -1342,7 +1354,7 @@ pub struct Diagnostics {
     pub metrics: ::prost::alloc::string::String,
 }
 /// A claimed or dead-lettered job.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Job {
     /// ID of the job, unique within its queue.
     #[prost(string, tag = "1")]
@@ -1365,6 +1377,22 @@ pub struct Job {
     /// When the job was pushed, as Unix time in milliseconds. 0 if it was pushed by a client that does not record the time.
     #[prost(uint64, tag = "9")]
     pub enqueued_ms: u64,
+    /// The headers that the job was pushed with.
+    #[prost(btree_map = "string, string", tag = "10")]
+    pub headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The job's own maximum number of attempts, or 0 for none.
+    #[prost(uint32, tag = "11")]
+    pub max_attempts: u32,
+    /// Time limit in milliseconds, or 0 for none. For a claimed job, the limit that the server enforces on this attempt. Otherwise the
+    /// job's own limit.
+    #[prost(uint32, tag = "12")]
+    pub time_limit_ms: u32,
+    /// Whether the job is suspected of crashing its workers. See `isolate` in `NextJobsRequest`.
+    #[prost(bool, tag = "13")]
+    pub isolated: bool,
     /// Payload. The variant depends on the bytes, not on how the job was pushed.
     #[prost(oneof = "job::Content", tags = "2, 3")]
     pub content: ::core::option::Option<job::Content>,
@@ -1382,7 +1410,7 @@ pub mod job {
         Data(::prost::bytes::Bytes),
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PushJobRequest {
     /// Name of the queue. A queue needs no prior creation.
     #[prost(string, tag = "1")]
@@ -1406,6 +1434,27 @@ pub struct PushJobRequest {
     /// the queue's policy applies as well. Default: unlimited.
     #[prost(uint64, tag = "8")]
     pub capacity: u64,
+    /// Metadata for middleware, such as a W3C `traceparent`. At most 64 headers and 8 KiB in total. This field and the following ones
+    /// need the capability `job-options`.
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Maximum number of attempts of this job. Overrides the worker's option and the queue's policy.
+    #[prost(uint32, tag = "10")]
+    pub attempts: u32,
+    /// Time limit of each attempt, in milliseconds. Overrides the worker's option and the queue's policy, and is enforced for every
+    /// worker. A worker that polls must still extend its own visibility timeout.
+    #[prost(uint32, tag = "11")]
+    pub time_limit_ms: u32,
+    /// When the job becomes available, as Unix time in milliseconds. A past time means now. Cannot be combined with `delay_ms` or
+    /// `group`.
+    #[prost(uint64, tag = "12")]
+    pub start_ms: u64,
+    /// What to do if the queue already has a job with this `key`.
+    #[prost(enumeration = "OnDuplicate", tag = "13")]
+    pub on_duplicate: i32,
     /// Payload. Default: empty.
     #[prost(oneof = "push_job_request::Content", tags = "2, 4")]
     pub content: ::core::option::Option<push_job_request::Content>,
@@ -1426,12 +1475,12 @@ pub struct PushJobResponse {
     /// ID of the new job, or of the existing job if `existed` is set.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Whether the push was deduplicated because a job with the same `key` exists.
+    /// Whether the push added no job, because one with the same `key` exists.
     #[prost(bool, tag = "2")]
     pub existed: bool,
 }
 /// One job of a `PushJobs` call. The fields have the same meaning as in `PushJobRequest`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewJob {
     #[prost(uint32, optional, tag = "3")]
     pub priority: ::core::option::Option<u32>,
@@ -1441,6 +1490,19 @@ pub struct NewJob {
     pub group: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub key: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(uint32, tag = "8")]
+    pub attempts: u32,
+    #[prost(uint32, tag = "9")]
+    pub time_limit_ms: u32,
+    #[prost(uint64, tag = "10")]
+    pub start_ms: u64,
+    #[prost(enumeration = "OnDuplicate", tag = "11")]
+    pub on_duplicate: i32,
     #[prost(oneof = "new_job::Content", tags = "1, 2")]
     pub content: ::core::option::Option<new_job::Content>,
 }
@@ -1546,6 +1608,15 @@ pub struct NextJobsRequest {
     /// Other calls that wait for this queue with the same session return without jobs.
     #[prost(bool, tag = "10")]
     pub abandon: bool,
+    /// With `client_renews`, makes the server enforce `time_limit_ms`, or else that of the policy: about 2 s after the limit, it fails
+    /// the attempt. This field and the next have no effect unless the response has `has_job_options`.
+    #[prost(bool, tag = "11")]
+    pub enforce_time_limit: bool,
+    /// Whether the worker runs suspects alone. A job is a suspect if its workers have abandoned it twice, or once before its last
+    /// attempt. A suspect is the only job of its response and has `isolated` set. The worker waits for its other jobs, calls
+    /// `StartJob`, and claims nothing until the suspect has ended.
+    #[prost(bool, tag = "12")]
+    pub isolate: bool,
 }
 /// Fields without a comment have the same meaning as in `TakeJobsResponse`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1559,12 +1630,87 @@ pub struct NextJobsResponse {
     /// IDs of the jobs in `acknowledge` that were skipped because they are not claimed with the given fencing token.
     #[prost(string, repeated, tag = "4")]
     pub lost: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The policy that is stored with the queue, if any. A client that renews its own lease enforces `time_limit_ms` itself.
+    /// The policy that is stored with the queue, if any.
     #[prost(message, optional, tag = "5")]
     pub policy: ::core::option::Option<QueuePolicy>,
     /// Revision at which the acknowledgements and their results were committed. 0 if no job was acknowledged.
     #[prost(int64, tag = "6")]
     pub revision: i64,
+    /// Whether the cluster has the capability `job-options`.
+    #[prost(bool, tag = "7")]
+    pub has_job_options: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SelectQueueRequest {
+    /// The queues, at most 4096. The caller must be allowed to claim from each.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<WeightedQueue>,
+    /// How long to wait if no job can be claimed, in milliseconds. Default: no wait.
+    #[prost(uint32, tag = "2")]
+    pub wait_ms: u32,
+}
+/// One queue of a worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WeightedQueue {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Among the queues that have jobs, each is selected with a probability in proportion to its weight. Default: 1.
+    #[prost(uint32, tag = "2")]
+    pub weight: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SelectQueueResponse {
+    /// The queue to claim from. Empty if no job became available in time.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The policy that is stored with that queue, if any.
+    #[prost(message, optional, tag = "2")]
+    pub policy: ::core::option::Option<QueuePolicy>,
+    /// Whether the cluster has the capability `job-options`.
+    #[prost(bool, tag = "3")]
+    pub has_job_options: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartJobRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// ID of the job.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Fencing token of the claim.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartJobResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportProgressRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// ID of the job.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Fencing token of the claim.
+    #[prost(int64, tag = "3")]
+    pub fencing_token: i64,
+    /// Replaces the previous progress.
+    #[prost(message, optional, tag = "4")]
+    pub progress: ::core::option::Option<JobProgress>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportProgressResponse {}
+/// The progress of a running job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobProgress {
+    /// From 0 to 100.
+    #[prost(uint32, tag = "1")]
+    pub percent: u32,
+    /// Description of the current step. Truncated to 1000 characters.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExtendJobRequest {
@@ -1583,7 +1729,7 @@ pub struct ExtendJobRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExtendJobResponse {
-    /// Session that now holds the claim, for `ExtendJobs`.
+    /// Session that now holds the claim. If the claim has moved, `ExtendJobs` renews it.
     #[prost(int64, tag = "1")]
     pub session: i64,
     /// Time in milliseconds during which the job is not redelivered, even if the member fails.
@@ -1616,6 +1762,13 @@ pub struct AcknowledgeJobRequest {
     /// Keys to write atomically with the acknowledgement. Nothing is written if the claim has been lost.
     #[prost(message, repeated, tag = "4")]
     pub results: ::prost::alloc::vec::Vec<JobResult>,
+    /// The job's result, at most 64 KiB. Dropped unless the policy has `completed_retention_ms`.
+    #[prost(message, optional, tag = "5")]
+    pub output: ::core::option::Option<JobOutput>,
+    /// Jobs to push atomically with the acknowledgement, at most 1000. Nothing is pushed if the claim has been lost. If one is refused,
+    /// for example because its queue is full, the call has no effect. Needs the capability `job-options`.
+    #[prost(message, repeated, tag = "6")]
+    pub follow_ups: ::prost::alloc::vec::Vec<FollowUp>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcknowledgeJobResponse {}
@@ -1639,6 +1792,34 @@ pub mod job_result {
         Data(::prost::bytes::Bytes),
     }
 }
+/// The result of a job, which is kept with the completed job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobOutput {
+    /// When it is read, the variant depends on the bytes, as in `Job`.
+    #[prost(oneof = "job_output::Content", tags = "1, 2")]
+    pub content: ::core::option::Option<job_output::Content>,
+}
+/// Nested message and enum types in `JobOutput`.
+pub mod job_output {
+    /// When it is read, the variant depends on the bytes, as in `Job`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        #[prost(string, tag = "1")]
+        Text(::prost::alloc::string::String),
+        #[prost(bytes, tag = "2")]
+        Data(::prost::bytes::Bytes),
+    }
+}
+/// A job that is pushed when another is acknowledged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FollowUp {
+    /// Name of its queue. Default: that of the acknowledged job.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The job.
+    #[prost(message, optional, tag = "2")]
+    pub job: ::core::option::Option<NewJob>,
+}
 /// One job of an `AcknowledgeJobs` call. The fields have the same meaning as in `AcknowledgeJobRequest`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DoneJob {
@@ -1648,6 +1829,10 @@ pub struct DoneJob {
     pub fencing_token: i64,
     #[prost(message, repeated, tag = "3")]
     pub results: ::prost::alloc::vec::Vec<JobResult>,
+    #[prost(message, optional, tag = "4")]
+    pub output: ::core::option::Option<JobOutput>,
+    #[prost(message, repeated, tag = "5")]
+    pub follow_ups: ::prost::alloc::vec::Vec<FollowUp>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcknowledgeJobsRequest {
@@ -1678,13 +1863,16 @@ pub struct FailJobRequest {
     /// Failure reason, stored as the job's `last_error`. Truncated to 1000 characters.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
-    /// Maximum number of attempts, including this one, after which the job is dead-lettered. 1 dead-letters it immediately. Default:
-    /// the queue's policy, or unlimited.
+    /// Maximum number of attempts, including this one, after which the job is dead-lettered. 1 dead-letters it immediately. Any other
+    /// value yields to the job's own `max_attempts`. Default: the queue's policy, or unlimited.
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
     /// Delay before the retry, in milliseconds. Default: the backoff of the queue's policy; see `QueuePolicy`.
     #[prost(uint64, optional, tag = "6")]
     pub retry_ms: ::core::option::Option<u64>,
+    /// Stack trace for the job's `failures`. Above 4 KiB, its middle is omitted.
+    #[prost(string, tag = "7")]
+    pub stack_trace: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FailJobResponse {
@@ -1706,6 +1894,9 @@ pub struct ReturnJobRequest {
     /// Fencing token of the claim.
     #[prost(int64, tag = "3")]
     pub fencing_token: i64,
+    /// Postpones the job by this many milliseconds. Needs the capability `job-options`.
+    #[prost(uint64, tag = "4")]
+    pub delay_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReturnJobResponse {}
@@ -1728,7 +1919,7 @@ pub struct DeadJobsResponse {
     pub jobs: ::prost::alloc::vec::Vec<DeadJob>,
 }
 /// A job in the dead-letter queue.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeadJob {
     /// The job. `attempt` is the number of attempts made, and `last_error` is the reason that it was dead-lettered.
     #[prost(message, optional, tag = "1")]
@@ -1799,6 +1990,9 @@ pub struct QueueStatsResponse {
     /// Idle workers that are waiting for a job.
     #[prost(uint64, tag = "6")]
     pub waiting: u64,
+    /// Completed jobs that are retained.
+    #[prost(uint64, tag = "7")]
+    pub completed: u64,
 }
 /// Settings that are stored with a queue. A per-call option overrides the corresponding setting, except that the lower of two
 /// capacities applies.
@@ -1828,6 +2022,17 @@ pub struct QueuePolicy {
     /// Maximum number of jobs that are claimed at the same time, by all workers together. Default: unlimited.
     #[prost(uint32, optional, tag = "8")]
     pub concurrency: ::core::option::Option<u32>,
+    /// How long an acknowledged job and its output are kept, in milliseconds. Default: not at all. This field and the following ones
+    /// need the capability `job-options`.
+    #[prost(uint64, optional, tag = "9")]
+    pub completed_retention_ms: ::core::option::Option<u64>,
+    /// Maximum number of claims per `rate_period_ms`, by all workers together. After an idle period, this many can be made at once.
+    /// Default: unlimited.
+    #[prost(uint32, optional, tag = "10")]
+    pub rate_limit: ::core::option::Option<u32>,
+    /// Period of `rate_limit`, in milliseconds. Default: 1 s. Maximum: 365 days.
+    #[prost(uint64, optional, tag = "11")]
+    pub rate_period_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetQueuePolicyRequest {
@@ -1895,6 +2100,9 @@ pub struct QueueInfo {
     /// How long the oldest available job has waited, in milliseconds. Absent if no job is available.
     #[prost(uint64, optional, tag = "5")]
     pub oldest_age_ms: ::core::option::Option<u64>,
+    /// Number of jobs that are still claimed after their time limit, because their worker is hung and the limit is not enforced.
+    #[prost(uint64, tag = "6")]
+    pub overdue: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseQueueRequest {
@@ -1941,9 +2149,13 @@ pub struct ListJobsRequest {
     /// Maximum number of jobs to return. Default: 100. Maximum: 1000. A page with large payloads has fewer.
     #[prost(uint32, tag = "4")]
     pub most: u32,
-    /// Omits the payloads.
+    /// Omits the payloads, outputs and stack traces.
     #[prost(bool, tag = "5")]
     pub without_content: bool,
+    /// Lists only the jobs whose last error contains this text, ignoring case. A call examines at most 10,000 jobs, so a page can be
+    /// empty and still have a cursor.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -1963,10 +2175,23 @@ pub struct GetJobRequest {
     #[prost(string, tag = "2")]
     pub id: ::prost::alloc::string::String,
 }
-/// A job and its state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitForJobRequest {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// ID of the job.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// How long to wait, in milliseconds. Default: no wait.
+    #[prost(uint32, tag = "3")]
+    pub wait_ms: u32,
+}
+/// A job and its state.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobInfo {
-    /// The job. `attempt` is the number of attempts that have started. `fencing_token` is set only for a claimed job.
+    /// The job. `attempt` is the number of attempts that have started. `fencing_token` is set only for a claimed job. A completed
+    /// job has no payload if that exceeded 64 KiB.
     #[prost(message, optional, tag = "1")]
     pub job: ::core::option::Option<Job>,
     /// Current state.
@@ -1987,6 +2212,53 @@ pub struct JobInfo {
     /// ID of the lease behind the claim.
     #[prost(int64, tag = "7")]
     pub session: i64,
+    /// The last progress that the worker of a claimed job has reported.
+    #[prost(message, optional, tag = "8")]
+    pub progress: ::core::option::Option<JobProgress>,
+    /// Milliseconds until the time limit of a claimed job ends. Absent unless the server enforces a limit and the attempt has started.
+    #[prost(uint64, optional, tag = "9")]
+    pub time_left_ms: ::core::option::Option<u64>,
+    /// The last five failed attempts, oldest first.
+    #[prost(message, repeated, tag = "10")]
+    pub failures: ::prost::alloc::vec::Vec<JobFailure>,
+    /// When a completed job was acknowledged, as Unix time in milliseconds.
+    #[prost(uint64, tag = "11")]
+    pub completed_ms: u64,
+    /// The result of a completed job, if it has one.
+    #[prost(message, optional, tag = "12")]
+    pub output: ::core::option::Option<JobOutput>,
+    /// The follow-ups of a completed job, in the order in which its worker listed them.
+    #[prost(message, repeated, tag = "13")]
+    pub follow_ups: ::prost::alloc::vec::Vec<JobReference>,
+}
+/// A failed or abandoned attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobFailure {
+    /// Number of the attempt, starting at 1.
+    #[prost(uint32, tag = "1")]
+    pub attempt: u32,
+    /// Reason for the failure.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    /// Stack trace, if the worker sent one.
+    #[prost(string, tag = "3")]
+    pub stack_trace: ::prost::alloc::string::String,
+    /// When the failure was recorded, as Unix time in milliseconds.
+    #[prost(uint64, tag = "4")]
+    pub failed_ms: u64,
+    /// The `value` of the worker, truncated to 256 characters.
+    #[prost(string, tag = "5")]
+    pub worker: ::prost::alloc::string::String,
+}
+/// Identifies a job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobReference {
+    /// Name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// ID of the job.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelJobsRequest {
@@ -2731,6 +3003,9 @@ pub struct ScheduleInfo {
     /// Number of runs that have failed since the last success.
     #[prost(uint32, tag = "6")]
     pub failures: u32,
+    /// Number of consecutive ticks that were skipped, up to the latest one.
+    #[prost(uint32, tag = "7")]
+    pub skips: u32,
 }
 /// One run of a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3152,7 +3427,7 @@ pub mod hold_request {
         Once(::prost::alloc::string::String),
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HoldResponse {
     /// Time in milliseconds during which no other client acquires the hold, even if the member fails, unless the hold is released. A
     /// disconnect counts as a release unless `keep_on_disconnect` is set. Measured from when the server created the response, so
@@ -3182,7 +3457,7 @@ pub struct HoldResponse {
 /// Nested message and enum types in `HoldResponse`.
 pub mod hold_response {
     /// Unset in a keepalive.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {
         /// The client is waiting, or its position has changed.
         #[prost(message, tag = "1")]
@@ -3210,7 +3485,7 @@ pub struct Waiting {
     pub ahead: u32,
 }
 /// An acquired resource.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Held {
     /// Fencing token of the hold. Greater than the token of every earlier exclusive holder.
     #[prost(int64, tag = "1")]
@@ -3389,6 +3664,9 @@ pub struct ShardGroupInfo {
     /// The ownerships, in key order, if the request has `with_owners`.
     #[prost(message, repeated, tag = "4")]
     pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
+    /// The recent failures that keep shards away from workers, ordered by worker.
+    #[prost(message, repeated, tag = "5")]
+    pub failures: ::prost::alloc::vec::Vec<ShardFailure>,
 }
 /// A worker and its status.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3405,6 +3683,22 @@ pub struct ShardWorkerInfo {
     /// Whether an operator has drained the worker.
     #[prost(bool, tag = "4")]
     pub draining: bool,
+}
+/// A worker's failure to work on a shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardFailure {
+    /// Name of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// ID of the worker.
+    #[prost(string, tag = "2")]
+    pub worker: ::prost::alloc::string::String,
+    /// The `error` of the release, if any.
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+    /// Number of consecutive failures.
+    #[prost(uint32, tag = "4")]
+    pub count: u32,
 }
 /// The ownership of a shard.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3509,6 +3803,12 @@ pub struct ShardGroupSummary {
     /// Number of workers that are members, including drained ones.
     #[prost(uint32, tag = "4")]
     pub workers: u32,
+    /// Number of shards whose handler has recently failed.
+    #[prost(uint32, tag = "5")]
+    pub failing: u32,
+    /// One of those failures.
+    #[prost(message, optional, tag = "6")]
+    pub failure: ::core::option::Option<ShardFailure>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteShardGroupRequest {
@@ -3573,6 +3873,9 @@ pub struct SyncShardsResponse {
     /// when the client sent this request. An ownership is safe until the earlier of this deadline and the session's.
     #[prost(uint32, tag = "5")]
     pub safe_ms: u32,
+    /// Whether the cluster has the capability `job-options`.
+    #[prost(bool, tag = "6")]
+    pub has_job_options: bool,
 }
 /// A shard that a worker owns.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3601,6 +3904,10 @@ pub struct ReleaseShardsRequest {
     /// Ownerships to end, at most 20,000. Only `shard` and `fencing_token` are used.
     #[prost(message, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
+    /// Reason that the worker gives up these shards, if its handler has failed, hangs or has returned early. The shards then move to
+    /// other workers if possible. Truncated to 1000 characters. Needs the capability `job-options`.
+    #[prost(string, tag = "4")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseShardsResponse {}
@@ -3658,6 +3965,40 @@ pub struct ShardOwnerChanges {
     #[prost(message, repeated, tag = "4")]
     pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
 }
+/// The effect of a push whose deduplication key is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum OnDuplicate {
+    /// Pushes nothing.
+    Skip = 0,
+    /// If the existing job is claimed, pushes a job that starts after it has ended. Otherwise pushes nothing.
+    RunAfter = 1,
+    /// Like `RUN_AFTER`, but an existing job that is not claimed gets the new payload, headers, limits and start time. It keeps its ID,
+    /// priority and group. A job in retry backoff, or one that was delayed by a push with `SKIP`, gets only the payload.
+    Replace = 2,
+}
+impl OnDuplicate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Skip => "SKIP",
+            Self::RunAfter => "RUN_AFTER",
+            Self::Replace => "REPLACE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SKIP" => Some(Self::Skip),
+            "RUN_AFTER" => Some(Self::RunAfter),
+            "REPLACE" => Some(Self::Replace),
+            _ => None,
+        }
+    }
+}
 /// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -3674,6 +4015,8 @@ pub enum JobState {
     Blocked = 4,
     /// In the dead-letter queue.
     Dead = 5,
+    /// Acknowledged, and retained by `completed_retention_ms`.
+    Completed = 6,
 }
 impl JobState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3688,6 +4031,7 @@ impl JobState {
             Self::Delayed => "DELAYED",
             Self::Blocked => "BLOCKED",
             Self::Dead => "DEAD",
+            Self::Completed => "COMPLETED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3699,6 +4043,7 @@ impl JobState {
             "DELAYED" => Some(Self::Delayed),
             "BLOCKED" => Some(Self::Blocked),
             "DEAD" => Some(Self::Dead),
+            "COMPLETED" => Some(Self::Completed),
             _ => None,
         }
     }
@@ -4757,9 +5102,91 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "TakeJobs"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
-        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
-        /// claimed with this fencing token. To keep all of a session's claims, use `ExtendJobs`.
+        /// Waits until one of several queues has a job that can be claimed, and returns that queue. Claims nothing and writes nothing.
+        /// A worker of many queues alternates this call with a `NextJobs` call that does not wait, and that may find the job gone.
+        ///
+        /// POST /v1/queue/select
+        pub async fn select_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SelectQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SelectQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/SelectQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "SelectQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts the attempt of a job that was delivered as `isolated`. From now on the attempt counts and its time limit runs.
+        /// Idempotent. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/start
+        pub async fn start_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/StartJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "StartJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores the progress of a running job, until its claim ends. Each call is a write, so report at most about once a second.
+        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/progress
+        pub async fn report_progress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportProgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportProgressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/ReportProgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "ReportProgress"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim keeps its fencing token.
+        /// It moves to a session of its own, unless its session is from `OpenSession` or its `time_limit_ms` is enforced. Safe to retry
+        /// without a request ID. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. To keep all of a
+        /// session's claims, use `ExtendJobs`.
         ///
         /// POST /v1/queue/extend-job
         pub async fn extend_job(
@@ -4812,8 +5239,8 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ExtendJobs"));
             self.inner.unary(req, path, codec).await
         }
-        /// Acknowledges a job: removes it from the queue and writes its `results` in one transaction. A `Hold` stream that holds the job
-        /// ends with `lost`.
+        /// Acknowledges a job: removes it from the queue, writes its `results` and pushes its `follow_ups` in one commit. A `Hold` stream
+        /// that holds the job ends with `lost`.
         ///
         /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. Without a request ID, the retry of a
         /// successful call fails in the same way.
@@ -4898,8 +5325,8 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "FailJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// Releases a claim without counting an attempt. The job is immediately available at its original position. Fails with
-        /// `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        /// Releases a claim without counting an attempt. Without `delay_ms`, the job is immediately available at its original position.
+        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
         ///
         /// POST /v1/queue/return
         pub async fn return_job(
@@ -5208,8 +5635,8 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "ListJobs"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
-        /// pushed.
+        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was cancelled or never pushed, or was
+        /// acknowledged and is not retained (`completed_retention_ms`).
         ///
         /// POST /v1/queue/job
         pub async fn get_job(
@@ -5228,6 +5655,29 @@ pub mod baton_client {
             let path = http::uri::PathAndQuery::from_static("/baton.v1.Baton/GetJob");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "GetJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Like `GetJob`, but first waits until the job is `COMPLETED` or `DEAD`, or until `wait_ms` has passed.
+        ///
+        /// POST /v1/queue/wait
+        pub async fn wait_for_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitForJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/WaitForJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "WaitForJob"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
@@ -6718,9 +7168,43 @@ pub mod baton_server {
             tonic::Response<super::TakeJobsResponse>,
             tonic::Status,
         >;
-        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim moves to a session of
-        /// its own and keeps its fencing token. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
-        /// claimed with this fencing token. To keep all of a session's claims, use `ExtendJobs`.
+        /// Waits until one of several queues has a job that can be claimed, and returns that queue. Claims nothing and writes nothing.
+        /// A worker of many queues alternates this call with a `NextJobs` call that does not wait, and that may find the job gone.
+        ///
+        /// POST /v1/queue/select
+        async fn select_queue(
+            &self,
+            request: tonic::Request<super::SelectQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SelectQueueResponse>,
+            tonic::Status,
+        >;
+        /// Starts the attempt of a job that was delivered as `isolated`. From now on the attempt counts and its time limit runs.
+        /// Idempotent. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/start
+        async fn start_job(
+            &self,
+            request: tonic::Request<super::StartJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartJobResponse>,
+            tonic::Status,
+        >;
+        /// Stores the progress of a running job, until its claim ends. Each call is a write, so report at most about once a second.
+        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        ///
+        /// POST /v1/queue/progress
+        async fn report_progress(
+            &self,
+            request: tonic::Request<super::ReportProgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportProgressResponse>,
+            tonic::Status,
+        >;
+        /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim keeps its fencing token.
+        /// It moves to a session of its own, unless its session is from `OpenSession` or its `time_limit_ms` is enforced. Safe to retry
+        /// without a request ID. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. To keep all of a
+        /// session's claims, use `ExtendJobs`.
         ///
         /// POST /v1/queue/extend-job
         async fn extend_job(
@@ -6743,8 +7227,8 @@ pub mod baton_server {
             tonic::Response<super::ExtendJobsResponse>,
             tonic::Status,
         >;
-        /// Acknowledges a job: removes it from the queue and writes its `results` in one transaction. A `Hold` stream that holds the job
-        /// ends with `lost`.
+        /// Acknowledges a job: removes it from the queue, writes its `results` and pushes its `follow_ups` in one commit. A `Hold` stream
+        /// that holds the job ends with `lost`.
         ///
         /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. Without a request ID, the retry of a
         /// successful call fails in the same way.
@@ -6778,8 +7262,8 @@ pub mod baton_server {
             &self,
             request: tonic::Request<super::FailJobRequest>,
         ) -> std::result::Result<tonic::Response<super::FailJobResponse>, tonic::Status>;
-        /// Releases a claim without counting an attempt. The job is immediately available at its original position. Fails with
-        /// `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
+        /// Releases a claim without counting an attempt. Without `delay_ms`, the job is immediately available at its original position.
+        /// Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token.
         ///
         /// POST /v1/queue/return
         async fn return_job(
@@ -6901,13 +7385,20 @@ pub mod baton_server {
             tonic::Response<super::ListJobsResponse>,
             tonic::Status,
         >;
-        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was acknowledged, cancelled or never
-        /// pushed.
+        /// Returns one job in any state, without claiming it. Fails with `NOT_FOUND` if the job was cancelled or never pushed, or was
+        /// acknowledged and is not retained (`completed_retention_ms`).
         ///
         /// POST /v1/queue/job
         async fn get_job(
             &self,
             request: tonic::Request<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status>;
+        /// Like `GetJob`, but first waits until the job is `COMPLETED` or `DEAD`, or until `wait_ms` has passed.
+        ///
+        /// POST /v1/queue/wait
+        async fn wait_for_job(
+            &self,
+            request: tonic::Request<super::WaitForJobRequest>,
         ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status>;
         /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
         /// Each job is cancelled atomically, and the response reports the outcome of each.
@@ -9040,6 +9531,137 @@ pub mod baton_server {
                     };
                     Box::pin(fut)
                 }
+                "/baton.v1.Baton/SelectQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct SelectQueueSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::SelectQueueRequest>
+                    for SelectQueueSvc<T> {
+                        type Response = super::SelectQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SelectQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::select_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SelectQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/StartJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct StartJobSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::StartJobRequest>
+                    for StartJobSvc<T> {
+                        type Response = super::StartJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StartJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::start_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StartJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/ReportProgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportProgressSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::ReportProgressRequest>
+                    for ReportProgressSvc<T> {
+                        type Response = super::ReportProgressResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportProgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::report_progress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportProgressSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/baton.v1.Baton/ExtendJob" => {
                     #[allow(non_camel_case_types)]
                     struct ExtendJobSvc<T: Baton>(pub Arc<T>);
@@ -9805,6 +10427,49 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/WaitForJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct WaitForJobSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::WaitForJobRequest>
+                    for WaitForJobSvc<T> {
+                        type Response = super::JobInfo;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WaitForJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::wait_for_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WaitForJobSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

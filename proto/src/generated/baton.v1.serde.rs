@@ -18,6 +18,12 @@ impl serde::Serialize for AcknowledgeJobRequest {
         if !self.results.is_empty() {
             len += 1;
         }
+        if self.output.is_some() {
+            len += 1;
+        }
+        if !self.follow_ups.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.AcknowledgeJobRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -32,6 +38,12 @@ impl serde::Serialize for AcknowledgeJobRequest {
         }
         if !self.results.is_empty() {
             struct_ser.serialize_field("results", &self.results)?;
+        }
+        if let Some(v) = self.output.as_ref() {
+            struct_ser.serialize_field("output", v)?;
+        }
+        if !self.follow_ups.is_empty() {
+            struct_ser.serialize_field("followUps", &self.follow_ups)?;
         }
         struct_ser.end()
     }
@@ -48,6 +60,9 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
             "fencing_token",
             "fencingToken",
             "results",
+            "output",
+            "follow_ups",
+            "followUps",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -56,6 +71,8 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
             Id,
             FencingToken,
             Results,
+            Output,
+            FollowUps,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -81,6 +98,8 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                             "id" => Ok(GeneratedField::Id),
                             "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
                             "results" => Ok(GeneratedField::Results),
+                            "output" => Ok(GeneratedField::Output),
+                            "followUps" | "follow_ups" => Ok(GeneratedField::FollowUps),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -104,6 +123,8 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                 let mut id__ = None;
                 let mut fencing_token__ = None;
                 let mut results__ = None;
+                let mut output__ = None;
+                let mut follow_ups__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -132,6 +153,18 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                             }
                             results__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Output => {
+                            if output__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("output"));
+                            }
+                            output__ = map_.next_value()?;
+                        }
+                        GeneratedField::FollowUps => {
+                            if follow_ups__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("followUps"));
+                            }
+                            follow_ups__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(AcknowledgeJobRequest {
@@ -139,6 +172,8 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                     id: id__.unwrap_or_default(),
                     fencing_token: fencing_token__.unwrap_or_default(),
                     results: results__.unwrap_or_default(),
+                    output: output__,
+                    follow_ups: follow_ups__.unwrap_or_default(),
                 })
             }
         }
@@ -5659,6 +5694,12 @@ impl serde::Serialize for DoneJob {
         if !self.results.is_empty() {
             len += 1;
         }
+        if self.output.is_some() {
+            len += 1;
+        }
+        if !self.follow_ups.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.DoneJob", len)?;
         if !self.id.is_empty() {
             struct_ser.serialize_field("id", &self.id)?;
@@ -5670,6 +5711,12 @@ impl serde::Serialize for DoneJob {
         }
         if !self.results.is_empty() {
             struct_ser.serialize_field("results", &self.results)?;
+        }
+        if let Some(v) = self.output.as_ref() {
+            struct_ser.serialize_field("output", v)?;
+        }
+        if !self.follow_ups.is_empty() {
+            struct_ser.serialize_field("followUps", &self.follow_ups)?;
         }
         struct_ser.end()
     }
@@ -5685,6 +5732,9 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
             "fencing_token",
             "fencingToken",
             "results",
+            "output",
+            "follow_ups",
+            "followUps",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -5692,6 +5742,8 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
             Id,
             FencingToken,
             Results,
+            Output,
+            FollowUps,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -5716,6 +5768,8 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
                             "id" => Ok(GeneratedField::Id),
                             "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
                             "results" => Ok(GeneratedField::Results),
+                            "output" => Ok(GeneratedField::Output),
+                            "followUps" | "follow_ups" => Ok(GeneratedField::FollowUps),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -5738,6 +5792,8 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
                 let mut id__ = None;
                 let mut fencing_token__ = None;
                 let mut results__ = None;
+                let mut output__ = None;
+                let mut follow_ups__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -5760,12 +5816,26 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
                             }
                             results__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Output => {
+                            if output__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("output"));
+                            }
+                            output__ = map_.next_value()?;
+                        }
+                        GeneratedField::FollowUps => {
+                            if follow_ups__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("followUps"));
+                            }
+                            follow_ups__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(DoneJob {
                     id: id__.unwrap_or_default(),
                     fencing_token: fencing_token__.unwrap_or_default(),
                     results: results__.unwrap_or_default(),
+                    output: output__,
+                    follow_ups: follow_ups__.unwrap_or_default(),
                 })
             }
         }
@@ -7030,6 +7100,9 @@ impl serde::Serialize for FailJobRequest {
         if self.retry_ms.is_some() {
             len += 1;
         }
+        if !self.stack_trace.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.FailJobRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -7053,6 +7126,9 @@ impl serde::Serialize for FailJobRequest {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("retryMs", ToString::to_string(&v).as_str())?;
         }
+        if !self.stack_trace.is_empty() {
+            struct_ser.serialize_field("stackTrace", &self.stack_trace)?;
+        }
         struct_ser.end()
     }
 }
@@ -7071,6 +7147,8 @@ impl<'de> serde::Deserialize<'de> for FailJobRequest {
             "attempts",
             "retry_ms",
             "retryMs",
+            "stack_trace",
+            "stackTrace",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -7081,6 +7159,7 @@ impl<'de> serde::Deserialize<'de> for FailJobRequest {
             Reason,
             Attempts,
             RetryMs,
+            StackTrace,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -7108,6 +7187,7 @@ impl<'de> serde::Deserialize<'de> for FailJobRequest {
                             "reason" => Ok(GeneratedField::Reason),
                             "attempts" => Ok(GeneratedField::Attempts),
                             "retryMs" | "retry_ms" => Ok(GeneratedField::RetryMs),
+                            "stackTrace" | "stack_trace" => Ok(GeneratedField::StackTrace),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -7133,6 +7213,7 @@ impl<'de> serde::Deserialize<'de> for FailJobRequest {
                 let mut reason__ = None;
                 let mut attempts__ = None;
                 let mut retry_ms__ = None;
+                let mut stack_trace__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -7177,6 +7258,12 @@ impl<'de> serde::Deserialize<'de> for FailJobRequest {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::StackTrace => {
+                            if stack_trace__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("stackTrace"));
+                            }
+                            stack_trace__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(FailJobRequest {
@@ -7186,6 +7273,7 @@ impl<'de> serde::Deserialize<'de> for FailJobRequest {
                     reason: reason__.unwrap_or_default(),
                     attempts: attempts__.unwrap_or_default(),
                     retry_ms: retry_ms__,
+                    stack_trace: stack_trace__.unwrap_or_default(),
                 })
             }
         }
@@ -7922,6 +8010,114 @@ impl<'de> serde::Deserialize<'de> for FollowResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.FollowResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for FollowUp {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if self.job.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.FollowUp", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if let Some(v) = self.job.as_ref() {
+            struct_ser.serialize_field("job", v)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for FollowUp {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "job",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Job,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "job" => Ok(GeneratedField::Job),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = FollowUp;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.FollowUp")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<FollowUp, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut job__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Job => {
+                            if job__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("job"));
+                            }
+                            job__ = map_.next_value()?;
+                        }
+                    }
+                }
+                Ok(FollowUp {
+                    queue: queue__.unwrap_or_default(),
+                    job: job__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.FollowUp", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for ForgetOnceRequest {
@@ -11412,6 +11608,18 @@ impl serde::Serialize for Job {
         if self.enqueued_ms != 0 {
             len += 1;
         }
+        if !self.headers.is_empty() {
+            len += 1;
+        }
+        if self.max_attempts != 0 {
+            len += 1;
+        }
+        if self.time_limit_ms != 0 {
+            len += 1;
+        }
+        if self.isolated {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -11440,6 +11648,18 @@ impl serde::Serialize for Job {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("enqueuedMs", ToString::to_string(&self.enqueued_ms).as_str())?;
+        }
+        if !self.headers.is_empty() {
+            struct_ser.serialize_field("headers", &self.headers)?;
+        }
+        if self.max_attempts != 0 {
+            struct_ser.serialize_field("maxAttempts", &self.max_attempts)?;
+        }
+        if self.time_limit_ms != 0 {
+            struct_ser.serialize_field("timeLimitMs", &self.time_limit_ms)?;
+        }
+        if self.isolated {
+            struct_ser.serialize_field("isolated", &self.isolated)?;
         }
         if let Some(v) = self.content.as_ref() {
             match v {
@@ -11473,6 +11693,12 @@ impl<'de> serde::Deserialize<'de> for Job {
             "key",
             "enqueued_ms",
             "enqueuedMs",
+            "headers",
+            "max_attempts",
+            "maxAttempts",
+            "time_limit_ms",
+            "timeLimitMs",
+            "isolated",
             "text",
             "data",
         ];
@@ -11486,6 +11712,10 @@ impl<'de> serde::Deserialize<'de> for Job {
             Group,
             Key,
             EnqueuedMs,
+            Headers,
+            MaxAttempts,
+            TimeLimitMs,
+            Isolated,
             Text,
             Data,
         }
@@ -11516,6 +11746,10 @@ impl<'de> serde::Deserialize<'de> for Job {
                             "group" => Ok(GeneratedField::Group),
                             "key" => Ok(GeneratedField::Key),
                             "enqueuedMs" | "enqueued_ms" => Ok(GeneratedField::EnqueuedMs),
+                            "headers" => Ok(GeneratedField::Headers),
+                            "maxAttempts" | "max_attempts" => Ok(GeneratedField::MaxAttempts),
+                            "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
+                            "isolated" => Ok(GeneratedField::Isolated),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -11544,6 +11778,10 @@ impl<'de> serde::Deserialize<'de> for Job {
                 let mut group__ = None;
                 let mut key__ = None;
                 let mut enqueued_ms__ = None;
+                let mut headers__ = None;
+                let mut max_attempts__ = None;
+                let mut time_limit_ms__ = None;
+                let mut isolated__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -11595,6 +11833,36 @@ impl<'de> serde::Deserialize<'de> for Job {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Headers => {
+                            if headers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("headers"));
+                            }
+                            headers__ = Some(
+                                map_.next_value::<std::collections::BTreeMap<_, _>>()?
+                            );
+                        }
+                        GeneratedField::MaxAttempts => {
+                            if max_attempts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("maxAttempts"));
+                            }
+                            max_attempts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TimeLimitMs => {
+                            if time_limit_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("timeLimitMs"));
+                            }
+                            time_limit_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Isolated => {
+                            if isolated__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isolated"));
+                            }
+                            isolated__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -11617,11 +11885,182 @@ impl<'de> serde::Deserialize<'de> for Job {
                     group: group__.unwrap_or_default(),
                     key: key__.unwrap_or_default(),
                     enqueued_ms: enqueued_ms__.unwrap_or_default(),
+                    headers: headers__.unwrap_or_default(),
+                    max_attempts: max_attempts__.unwrap_or_default(),
+                    time_limit_ms: time_limit_ms__.unwrap_or_default(),
+                    isolated: isolated__.unwrap_or_default(),
                     content: content__,
                 })
             }
         }
         deserializer.deserialize_struct("baton.v1.Job", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for JobFailure {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.attempt != 0 {
+            len += 1;
+        }
+        if !self.error.is_empty() {
+            len += 1;
+        }
+        if !self.stack_trace.is_empty() {
+            len += 1;
+        }
+        if self.failed_ms != 0 {
+            len += 1;
+        }
+        if !self.worker.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.JobFailure", len)?;
+        if self.attempt != 0 {
+            struct_ser.serialize_field("attempt", &self.attempt)?;
+        }
+        if !self.error.is_empty() {
+            struct_ser.serialize_field("error", &self.error)?;
+        }
+        if !self.stack_trace.is_empty() {
+            struct_ser.serialize_field("stackTrace", &self.stack_trace)?;
+        }
+        if self.failed_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("failedMs", ToString::to_string(&self.failed_ms).as_str())?;
+        }
+        if !self.worker.is_empty() {
+            struct_ser.serialize_field("worker", &self.worker)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for JobFailure {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "attempt",
+            "error",
+            "stack_trace",
+            "stackTrace",
+            "failed_ms",
+            "failedMs",
+            "worker",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Attempt,
+            Error,
+            StackTrace,
+            FailedMs,
+            Worker,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "attempt" => Ok(GeneratedField::Attempt),
+                            "error" => Ok(GeneratedField::Error),
+                            "stackTrace" | "stack_trace" => Ok(GeneratedField::StackTrace),
+                            "failedMs" | "failed_ms" => Ok(GeneratedField::FailedMs),
+                            "worker" => Ok(GeneratedField::Worker),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = JobFailure;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.JobFailure")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<JobFailure, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut attempt__ = None;
+                let mut error__ = None;
+                let mut stack_trace__ = None;
+                let mut failed_ms__ = None;
+                let mut worker__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Attempt => {
+                            if attempt__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("attempt"));
+                            }
+                            attempt__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Error => {
+                            if error__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("error"));
+                            }
+                            error__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::StackTrace => {
+                            if stack_trace__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("stackTrace"));
+                            }
+                            stack_trace__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::FailedMs => {
+                            if failed_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("failedMs"));
+                            }
+                            failed_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Worker => {
+                            if worker__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("worker"));
+                            }
+                            worker__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(JobFailure {
+                    attempt: attempt__.unwrap_or_default(),
+                    error: error__.unwrap_or_default(),
+                    stack_trace: stack_trace__.unwrap_or_default(),
+                    failed_ms: failed_ms__.unwrap_or_default(),
+                    worker: worker__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.JobFailure", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for JobInfo {
@@ -11651,6 +12090,24 @@ impl serde::Serialize for JobInfo {
             len += 1;
         }
         if self.session != 0 {
+            len += 1;
+        }
+        if self.progress.is_some() {
+            len += 1;
+        }
+        if self.time_left_ms.is_some() {
+            len += 1;
+        }
+        if !self.failures.is_empty() {
+            len += 1;
+        }
+        if self.completed_ms != 0 {
+            len += 1;
+        }
+        if self.output.is_some() {
+            len += 1;
+        }
+        if !self.follow_ups.is_empty() {
             len += 1;
         }
         let mut struct_ser = serializer.serialize_struct("baton.v1.JobInfo", len)?;
@@ -11683,6 +12140,28 @@ impl serde::Serialize for JobInfo {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("session", ToString::to_string(&self.session).as_str())?;
         }
+        if let Some(v) = self.progress.as_ref() {
+            struct_ser.serialize_field("progress", v)?;
+        }
+        if let Some(v) = self.time_left_ms.as_ref() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("timeLeftMs", ToString::to_string(&v).as_str())?;
+        }
+        if !self.failures.is_empty() {
+            struct_ser.serialize_field("failures", &self.failures)?;
+        }
+        if self.completed_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("completedMs", ToString::to_string(&self.completed_ms).as_str())?;
+        }
+        if let Some(v) = self.output.as_ref() {
+            struct_ser.serialize_field("output", v)?;
+        }
+        if !self.follow_ups.is_empty() {
+            struct_ser.serialize_field("followUps", &self.follow_ups)?;
+        }
         struct_ser.end()
     }
 }
@@ -11702,6 +12181,15 @@ impl<'de> serde::Deserialize<'de> for JobInfo {
             "diedMs",
             "worker",
             "session",
+            "progress",
+            "time_left_ms",
+            "timeLeftMs",
+            "failures",
+            "completed_ms",
+            "completedMs",
+            "output",
+            "follow_ups",
+            "followUps",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -11713,6 +12201,12 @@ impl<'de> serde::Deserialize<'de> for JobInfo {
             DiedMs,
             Worker,
             Session,
+            Progress,
+            TimeLeftMs,
+            Failures,
+            CompletedMs,
+            Output,
+            FollowUps,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -11741,6 +12235,12 @@ impl<'de> serde::Deserialize<'de> for JobInfo {
                             "diedMs" | "died_ms" => Ok(GeneratedField::DiedMs),
                             "worker" => Ok(GeneratedField::Worker),
                             "session" => Ok(GeneratedField::Session),
+                            "progress" => Ok(GeneratedField::Progress),
+                            "timeLeftMs" | "time_left_ms" => Ok(GeneratedField::TimeLeftMs),
+                            "failures" => Ok(GeneratedField::Failures),
+                            "completedMs" | "completed_ms" => Ok(GeneratedField::CompletedMs),
+                            "output" => Ok(GeneratedField::Output),
+                            "followUps" | "follow_ups" => Ok(GeneratedField::FollowUps),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -11767,6 +12267,12 @@ impl<'de> serde::Deserialize<'de> for JobInfo {
                 let mut died_ms__ = None;
                 let mut worker__ = None;
                 let mut session__ = None;
+                let mut progress__ = None;
+                let mut time_left_ms__ = None;
+                let mut failures__ = None;
+                let mut completed_ms__ = None;
+                let mut output__ = None;
+                let mut follow_ups__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Job => {
@@ -11819,6 +12325,46 @@ impl<'de> serde::Deserialize<'de> for JobInfo {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Progress => {
+                            if progress__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("progress"));
+                            }
+                            progress__ = map_.next_value()?;
+                        }
+                        GeneratedField::TimeLeftMs => {
+                            if time_left_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("timeLeftMs"));
+                            }
+                            time_left_ms__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::Failures => {
+                            if failures__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("failures"));
+                            }
+                            failures__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::CompletedMs => {
+                            if completed_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("completedMs"));
+                            }
+                            completed_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Output => {
+                            if output__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("output"));
+                            }
+                            output__ = map_.next_value()?;
+                        }
+                        GeneratedField::FollowUps => {
+                            if follow_ups__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("followUps"));
+                            }
+                            follow_ups__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(JobInfo {
@@ -11829,10 +12375,343 @@ impl<'de> serde::Deserialize<'de> for JobInfo {
                     died_ms: died_ms__.unwrap_or_default(),
                     worker: worker__.unwrap_or_default(),
                     session: session__.unwrap_or_default(),
+                    progress: progress__,
+                    time_left_ms: time_left_ms__,
+                    failures: failures__.unwrap_or_default(),
+                    completed_ms: completed_ms__.unwrap_or_default(),
+                    output: output__,
+                    follow_ups: follow_ups__.unwrap_or_default(),
                 })
             }
         }
         deserializer.deserialize_struct("baton.v1.JobInfo", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for JobOutput {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.content.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.JobOutput", len)?;
+        if let Some(v) = self.content.as_ref() {
+            match v {
+                job_output::Content::Text(v) => {
+                    struct_ser.serialize_field("text", v)?;
+                }
+                job_output::Content::Data(v) => {
+                    #[allow(clippy::needless_borrow)]
+                    #[allow(clippy::needless_borrows_for_generic_args)]
+                    struct_ser.serialize_field("data", pbjson::private::base64::encode(&v).as_str())?;
+                }
+            }
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for JobOutput {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "text",
+            "data",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Text,
+            Data,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "text" => Ok(GeneratedField::Text),
+                            "data" => Ok(GeneratedField::Data),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = JobOutput;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.JobOutput")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<JobOutput, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut content__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Text => {
+                            if content__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("text"));
+                            }
+                            content__ = map_.next_value::<::std::option::Option<_>>()?.map(job_output::Content::Text);
+                        }
+                        GeneratedField::Data => {
+                            if content__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("data"));
+                            }
+                            content__ = map_.next_value::<::std::option::Option<::pbjson::private::BytesDeserialize<_>>>()?.map(|x| job_output::Content::Data(x.0));
+                        }
+                    }
+                }
+                Ok(JobOutput {
+                    content: content__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.JobOutput", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for JobProgress {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.percent != 0 {
+            len += 1;
+        }
+        if !self.message.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.JobProgress", len)?;
+        if self.percent != 0 {
+            struct_ser.serialize_field("percent", &self.percent)?;
+        }
+        if !self.message.is_empty() {
+            struct_ser.serialize_field("message", &self.message)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for JobProgress {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "percent",
+            "message",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Percent,
+            Message,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "percent" => Ok(GeneratedField::Percent),
+                            "message" => Ok(GeneratedField::Message),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = JobProgress;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.JobProgress")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<JobProgress, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut percent__ = None;
+                let mut message__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Percent => {
+                            if percent__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("percent"));
+                            }
+                            percent__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Message => {
+                            if message__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("message"));
+                            }
+                            message__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(JobProgress {
+                    percent: percent__.unwrap_or_default(),
+                    message: message__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.JobProgress", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for JobReference {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if !self.id.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.JobReference", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if !self.id.is_empty() {
+            struct_ser.serialize_field("id", &self.id)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for JobReference {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "id",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Id,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "id" => Ok(GeneratedField::Id),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = JobReference;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.JobReference")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<JobReference, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut id__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(JobReference {
+                    queue: queue__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.JobReference", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for JobResult {
@@ -11974,6 +12853,7 @@ impl serde::Serialize for JobState {
             Self::Delayed => "DELAYED",
             Self::Blocked => "BLOCKED",
             Self::Dead => "DEAD",
+            Self::Completed => "COMPLETED",
         };
         serializer.serialize_str(variant)
     }
@@ -11991,6 +12871,7 @@ impl<'de> serde::Deserialize<'de> for JobState {
             "DELAYED",
             "BLOCKED",
             "DEAD",
+            "COMPLETED",
         ];
 
         struct GeneratedVisitor;
@@ -12037,6 +12918,7 @@ impl<'de> serde::Deserialize<'de> for JobState {
                     "DELAYED" => Ok(JobState::Delayed),
                     "BLOCKED" => Ok(JobState::Blocked),
                     "DEAD" => Ok(JobState::Dead),
+                    "COMPLETED" => Ok(JobState::Completed),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -13214,6 +14096,9 @@ impl serde::Serialize for ListJobsRequest {
         if self.without_content {
             len += 1;
         }
+        if !self.error.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ListJobsRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -13232,6 +14117,9 @@ impl serde::Serialize for ListJobsRequest {
         if self.without_content {
             struct_ser.serialize_field("withoutContent", &self.without_content)?;
         }
+        if !self.error.is_empty() {
+            struct_ser.serialize_field("error", &self.error)?;
+        }
         struct_ser.end()
     }
 }
@@ -13248,6 +14136,7 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
             "most",
             "without_content",
             "withoutContent",
+            "error",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -13257,6 +14146,7 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
             After,
             Most,
             WithoutContent,
+            Error,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -13283,6 +14173,7 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                             "after" => Ok(GeneratedField::After),
                             "most" => Ok(GeneratedField::Most),
                             "withoutContent" | "without_content" => Ok(GeneratedField::WithoutContent),
+                            "error" => Ok(GeneratedField::Error),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -13307,6 +14198,7 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                 let mut after__ = None;
                 let mut most__ = None;
                 let mut without_content__ = None;
+                let mut error__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -13341,6 +14233,12 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                             }
                             without_content__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Error => {
+                            if error__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("error"));
+                            }
+                            error__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(ListJobsRequest {
@@ -13349,6 +14247,7 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                     after: after__.unwrap_or_default(),
                     most: most__.unwrap_or_default(),
                     without_content: without_content__.unwrap_or_default(),
+                    error: error__.unwrap_or_default(),
                 })
             }
         }
@@ -15851,6 +16750,21 @@ impl serde::Serialize for NewJob {
         if !self.key.is_empty() {
             len += 1;
         }
+        if !self.headers.is_empty() {
+            len += 1;
+        }
+        if self.attempts != 0 {
+            len += 1;
+        }
+        if self.time_limit_ms != 0 {
+            len += 1;
+        }
+        if self.start_ms != 0 {
+            len += 1;
+        }
+        if self.on_duplicate != 0 {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -15868,6 +16782,25 @@ impl serde::Serialize for NewJob {
         }
         if !self.key.is_empty() {
             struct_ser.serialize_field("key", &self.key)?;
+        }
+        if !self.headers.is_empty() {
+            struct_ser.serialize_field("headers", &self.headers)?;
+        }
+        if self.attempts != 0 {
+            struct_ser.serialize_field("attempts", &self.attempts)?;
+        }
+        if self.time_limit_ms != 0 {
+            struct_ser.serialize_field("timeLimitMs", &self.time_limit_ms)?;
+        }
+        if self.start_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("startMs", ToString::to_string(&self.start_ms).as_str())?;
+        }
+        if self.on_duplicate != 0 {
+            let v = OnDuplicate::try_from(self.on_duplicate)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.on_duplicate)))?;
+            struct_ser.serialize_field("onDuplicate", &v)?;
         }
         if let Some(v) = self.content.as_ref() {
             match v {
@@ -15896,6 +16829,14 @@ impl<'de> serde::Deserialize<'de> for NewJob {
             "delayMs",
             "group",
             "key",
+            "headers",
+            "attempts",
+            "time_limit_ms",
+            "timeLimitMs",
+            "start_ms",
+            "startMs",
+            "on_duplicate",
+            "onDuplicate",
             "text",
             "data",
         ];
@@ -15906,6 +16847,11 @@ impl<'de> serde::Deserialize<'de> for NewJob {
             DelayMs,
             Group,
             Key,
+            Headers,
+            Attempts,
+            TimeLimitMs,
+            StartMs,
+            OnDuplicate,
             Text,
             Data,
         }
@@ -15933,6 +16879,11 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                             "delayMs" | "delay_ms" => Ok(GeneratedField::DelayMs),
                             "group" => Ok(GeneratedField::Group),
                             "key" => Ok(GeneratedField::Key),
+                            "headers" => Ok(GeneratedField::Headers),
+                            "attempts" => Ok(GeneratedField::Attempts),
+                            "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
+                            "startMs" | "start_ms" => Ok(GeneratedField::StartMs),
+                            "onDuplicate" | "on_duplicate" => Ok(GeneratedField::OnDuplicate),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -15958,6 +16909,11 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                 let mut delay_ms__ = None;
                 let mut group__ = None;
                 let mut key__ = None;
+                let mut headers__ = None;
+                let mut attempts__ = None;
+                let mut time_limit_ms__ = None;
+                let mut start_ms__ = None;
+                let mut on_duplicate__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -15989,6 +16945,44 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                             }
                             key__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Headers => {
+                            if headers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("headers"));
+                            }
+                            headers__ = Some(
+                                map_.next_value::<std::collections::BTreeMap<_, _>>()?
+                            );
+                        }
+                        GeneratedField::Attempts => {
+                            if attempts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("attempts"));
+                            }
+                            attempts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TimeLimitMs => {
+                            if time_limit_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("timeLimitMs"));
+                            }
+                            time_limit_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::StartMs => {
+                            if start_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("startMs"));
+                            }
+                            start_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::OnDuplicate => {
+                            if on_duplicate__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("onDuplicate"));
+                            }
+                            on_duplicate__ = Some(map_.next_value::<OnDuplicate>()? as i32);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -16008,6 +17002,11 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                     delay_ms: delay_ms__.unwrap_or_default(),
                     group: group__.unwrap_or_default(),
                     key: key__.unwrap_or_default(),
+                    headers: headers__.unwrap_or_default(),
+                    attempts: attempts__.unwrap_or_default(),
+                    time_limit_ms: time_limit_ms__.unwrap_or_default(),
+                    start_ms: start_ms__.unwrap_or_default(),
+                    on_duplicate: on_duplicate__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -16053,6 +17052,12 @@ impl serde::Serialize for NextJobsRequest {
         if self.abandon {
             len += 1;
         }
+        if self.enforce_time_limit {
+            len += 1;
+        }
+        if self.isolate {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.NextJobsRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -16086,6 +17091,12 @@ impl serde::Serialize for NextJobsRequest {
         if self.abandon {
             struct_ser.serialize_field("abandon", &self.abandon)?;
         }
+        if self.enforce_time_limit {
+            struct_ser.serialize_field("enforceTimeLimit", &self.enforce_time_limit)?;
+        }
+        if self.isolate {
+            struct_ser.serialize_field("isolate", &self.isolate)?;
+        }
         struct_ser.end()
     }
 }
@@ -16109,6 +17120,9 @@ impl<'de> serde::Deserialize<'de> for NextJobsRequest {
             "client_renews",
             "clientRenews",
             "abandon",
+            "enforce_time_limit",
+            "enforceTimeLimit",
+            "isolate",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -16123,6 +17137,8 @@ impl<'de> serde::Deserialize<'de> for NextJobsRequest {
             Acknowledge,
             ClientRenews,
             Abandon,
+            EnforceTimeLimit,
+            Isolate,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -16154,6 +17170,8 @@ impl<'de> serde::Deserialize<'de> for NextJobsRequest {
                             "acknowledge" => Ok(GeneratedField::Acknowledge),
                             "clientRenews" | "client_renews" => Ok(GeneratedField::ClientRenews),
                             "abandon" => Ok(GeneratedField::Abandon),
+                            "enforceTimeLimit" | "enforce_time_limit" => Ok(GeneratedField::EnforceTimeLimit),
+                            "isolate" => Ok(GeneratedField::Isolate),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -16183,6 +17201,8 @@ impl<'de> serde::Deserialize<'de> for NextJobsRequest {
                 let mut acknowledge__ = None;
                 let mut client_renews__ = None;
                 let mut abandon__ = None;
+                let mut enforce_time_limit__ = None;
+                let mut isolate__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -16255,6 +17275,18 @@ impl<'de> serde::Deserialize<'de> for NextJobsRequest {
                             }
                             abandon__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::EnforceTimeLimit => {
+                            if enforce_time_limit__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("enforceTimeLimit"));
+                            }
+                            enforce_time_limit__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Isolate => {
+                            if isolate__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isolate"));
+                            }
+                            isolate__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(NextJobsRequest {
@@ -16268,6 +17300,8 @@ impl<'de> serde::Deserialize<'de> for NextJobsRequest {
                     acknowledge: acknowledge__.unwrap_or_default(),
                     client_renews: client_renews__.unwrap_or_default(),
                     abandon: abandon__.unwrap_or_default(),
+                    enforce_time_limit: enforce_time_limit__.unwrap_or_default(),
+                    isolate: isolate__.unwrap_or_default(),
                 })
             }
         }
@@ -16300,6 +17334,9 @@ impl serde::Serialize for NextJobsResponse {
         if self.revision != 0 {
             len += 1;
         }
+        if self.has_job_options {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.NextJobsResponse", len)?;
         if !self.jobs.is_empty() {
             struct_ser.serialize_field("jobs", &self.jobs)?;
@@ -16323,6 +17360,9 @@ impl serde::Serialize for NextJobsResponse {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("revision", ToString::to_string(&self.revision).as_str())?;
         }
+        if self.has_job_options {
+            struct_ser.serialize_field("hasJobOptions", &self.has_job_options)?;
+        }
         struct_ser.end()
     }
 }
@@ -16340,6 +17380,8 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
             "lost",
             "policy",
             "revision",
+            "has_job_options",
+            "hasJobOptions",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -16350,6 +17392,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
             Lost,
             Policy,
             Revision,
+            HasJobOptions,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -16377,6 +17420,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                             "lost" => Ok(GeneratedField::Lost),
                             "policy" => Ok(GeneratedField::Policy),
                             "revision" => Ok(GeneratedField::Revision),
+                            "hasJobOptions" | "has_job_options" => Ok(GeneratedField::HasJobOptions),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -16402,6 +17446,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                 let mut lost__ = None;
                 let mut policy__ = None;
                 let mut revision__ = None;
+                let mut has_job_options__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Jobs => {
@@ -16446,6 +17491,12 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::HasJobOptions => {
+                            if has_job_options__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hasJobOptions"));
+                            }
+                            has_job_options__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(NextJobsResponse {
@@ -16455,6 +17506,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                     lost: lost__.unwrap_or_default(),
                     policy: policy__,
                     revision: revision__.unwrap_or_default(),
+                    has_job_options: has_job_options__.unwrap_or_default(),
                 })
             }
         }
@@ -16662,6 +17714,80 @@ impl<'de> serde::Deserialize<'de> for ObserveElectionResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.ObserveElectionResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for OnDuplicate {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Skip => "SKIP",
+            Self::RunAfter => "RUN_AFTER",
+            Self::Replace => "REPLACE",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for OnDuplicate {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "SKIP",
+            "RUN_AFTER",
+            "REPLACE",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = OnDuplicate;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "SKIP" => Ok(OnDuplicate::Skip),
+                    "RUN_AFTER" => Ok(OnDuplicate::RunAfter),
+                    "REPLACE" => Ok(OnDuplicate::Replace),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
     }
 }
 impl serde::Serialize for OnceResult {
@@ -18467,6 +19593,9 @@ impl serde::Serialize for problem::Kind {
             Self::MemberUnhealthy => "MEMBER_UNHEALTHY",
             Self::ClockSkew => "CLOCK_SKEW",
             Self::DivergedStateSaved => "DIVERGED_STATE_SAVED",
+            Self::OverdueClaims => "OVERDUE_CLAIMS",
+            Self::ScheduleSkipping => "SCHEDULE_SKIPPING",
+            Self::FailingShards => "FAILING_SHARDS",
         };
         serializer.serialize_str(variant)
     }
@@ -18496,6 +19625,9 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
             "MEMBER_UNHEALTHY",
             "CLOCK_SKEW",
             "DIVERGED_STATE_SAVED",
+            "OVERDUE_CLAIMS",
+            "SCHEDULE_SKIPPING",
+            "FAILING_SHARDS",
         ];
 
         struct GeneratedVisitor;
@@ -18554,6 +19686,9 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
                     "MEMBER_UNHEALTHY" => Ok(problem::Kind::MemberUnhealthy),
                     "CLOCK_SKEW" => Ok(problem::Kind::ClockSkew),
                     "DIVERGED_STATE_SAVED" => Ok(problem::Kind::DivergedStateSaved),
+                    "OVERDUE_CLAIMS" => Ok(problem::Kind::OverdueClaims),
+                    "SCHEDULE_SKIPPING" => Ok(problem::Kind::ScheduleSkipping),
+                    "FAILING_SHARDS" => Ok(problem::Kind::FailingShards),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -19097,6 +20232,21 @@ impl serde::Serialize for PushJobRequest {
         if self.capacity != 0 {
             len += 1;
         }
+        if !self.headers.is_empty() {
+            len += 1;
+        }
+        if self.attempts != 0 {
+            len += 1;
+        }
+        if self.time_limit_ms != 0 {
+            len += 1;
+        }
+        if self.start_ms != 0 {
+            len += 1;
+        }
+        if self.on_duplicate != 0 {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -19122,6 +20272,25 @@ impl serde::Serialize for PushJobRequest {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("capacity", ToString::to_string(&self.capacity).as_str())?;
+        }
+        if !self.headers.is_empty() {
+            struct_ser.serialize_field("headers", &self.headers)?;
+        }
+        if self.attempts != 0 {
+            struct_ser.serialize_field("attempts", &self.attempts)?;
+        }
+        if self.time_limit_ms != 0 {
+            struct_ser.serialize_field("timeLimitMs", &self.time_limit_ms)?;
+        }
+        if self.start_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("startMs", ToString::to_string(&self.start_ms).as_str())?;
+        }
+        if self.on_duplicate != 0 {
+            let v = OnDuplicate::try_from(self.on_duplicate)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.on_duplicate)))?;
+            struct_ser.serialize_field("onDuplicate", &v)?;
         }
         if let Some(v) = self.content.as_ref() {
             match v {
@@ -19152,6 +20321,14 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
             "group",
             "key",
             "capacity",
+            "headers",
+            "attempts",
+            "time_limit_ms",
+            "timeLimitMs",
+            "start_ms",
+            "startMs",
+            "on_duplicate",
+            "onDuplicate",
             "text",
             "data",
         ];
@@ -19164,6 +20341,11 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
             Group,
             Key,
             Capacity,
+            Headers,
+            Attempts,
+            TimeLimitMs,
+            StartMs,
+            OnDuplicate,
             Text,
             Data,
         }
@@ -19193,6 +20375,11 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                             "group" => Ok(GeneratedField::Group),
                             "key" => Ok(GeneratedField::Key),
                             "capacity" => Ok(GeneratedField::Capacity),
+                            "headers" => Ok(GeneratedField::Headers),
+                            "attempts" => Ok(GeneratedField::Attempts),
+                            "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
+                            "startMs" | "start_ms" => Ok(GeneratedField::StartMs),
+                            "onDuplicate" | "on_duplicate" => Ok(GeneratedField::OnDuplicate),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -19220,6 +20407,11 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                 let mut group__ = None;
                 let mut key__ = None;
                 let mut capacity__ = None;
+                let mut headers__ = None;
+                let mut attempts__ = None;
+                let mut time_limit_ms__ = None;
+                let mut start_ms__ = None;
+                let mut on_duplicate__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -19265,6 +20457,44 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Headers => {
+                            if headers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("headers"));
+                            }
+                            headers__ = Some(
+                                map_.next_value::<std::collections::BTreeMap<_, _>>()?
+                            );
+                        }
+                        GeneratedField::Attempts => {
+                            if attempts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("attempts"));
+                            }
+                            attempts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TimeLimitMs => {
+                            if time_limit_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("timeLimitMs"));
+                            }
+                            time_limit_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::StartMs => {
+                            if start_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("startMs"));
+                            }
+                            start_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::OnDuplicate => {
+                            if on_duplicate__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("onDuplicate"));
+                            }
+                            on_duplicate__ = Some(map_.next_value::<OnDuplicate>()? as i32);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -19286,6 +20516,11 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                     group: group__.unwrap_or_default(),
                     key: key__.unwrap_or_default(),
                     capacity: capacity__.unwrap_or_default(),
+                    headers: headers__.unwrap_or_default(),
+                    attempts: attempts__.unwrap_or_default(),
+                    time_limit_ms: time_limit_ms__.unwrap_or_default(),
+                    start_ms: start_ms__.unwrap_or_default(),
+                    on_duplicate: on_duplicate__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -19755,6 +20990,9 @@ impl serde::Serialize for QueueInfo {
         if self.oldest_age_ms.is_some() {
             len += 1;
         }
+        if self.overdue != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.QueueInfo", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -19773,6 +21011,11 @@ impl serde::Serialize for QueueInfo {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("oldestAgeMs", ToString::to_string(&v).as_str())?;
         }
+        if self.overdue != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("overdue", ToString::to_string(&self.overdue).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -19789,6 +21032,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             "paused",
             "oldest_age_ms",
             "oldestAgeMs",
+            "overdue",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -19798,6 +21042,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             Policy,
             Paused,
             OldestAgeMs,
+            Overdue,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -19824,6 +21069,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                             "policy" => Ok(GeneratedField::Policy),
                             "paused" => Ok(GeneratedField::Paused),
                             "oldestAgeMs" | "oldest_age_ms" => Ok(GeneratedField::OldestAgeMs),
+                            "overdue" => Ok(GeneratedField::Overdue),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -19848,6 +21094,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                 let mut policy__ = None;
                 let mut paused__ = None;
                 let mut oldest_age_ms__ = None;
+                let mut overdue__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -19882,6 +21129,14 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::Overdue => {
+                            if overdue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("overdue"));
+                            }
+                            overdue__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(QueueInfo {
@@ -19890,6 +21145,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                     policy: policy__,
                     paused: paused__.unwrap_or_default(),
                     oldest_age_ms: oldest_age_ms__,
+                    overdue: overdue__.unwrap_or_default(),
                 })
             }
         }
@@ -19928,6 +21184,15 @@ impl serde::Serialize for QueuePolicy {
         if self.concurrency.is_some() {
             len += 1;
         }
+        if self.completed_retention_ms.is_some() {
+            len += 1;
+        }
+        if self.rate_limit.is_some() {
+            len += 1;
+        }
+        if self.rate_period_ms.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.QueuePolicy", len)?;
         if let Some(v) = self.attempts.as_ref() {
             struct_ser.serialize_field("attempts", v)?;
@@ -19961,6 +21226,19 @@ impl serde::Serialize for QueuePolicy {
         if let Some(v) = self.concurrency.as_ref() {
             struct_ser.serialize_field("concurrency", v)?;
         }
+        if let Some(v) = self.completed_retention_ms.as_ref() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("completedRetentionMs", ToString::to_string(&v).as_str())?;
+        }
+        if let Some(v) = self.rate_limit.as_ref() {
+            struct_ser.serialize_field("rateLimit", v)?;
+        }
+        if let Some(v) = self.rate_period_ms.as_ref() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("ratePeriodMs", ToString::to_string(&v).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -19984,6 +21262,12 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
             "dead_retention_ms",
             "deadRetentionMs",
             "concurrency",
+            "completed_retention_ms",
+            "completedRetentionMs",
+            "rate_limit",
+            "rateLimit",
+            "rate_period_ms",
+            "ratePeriodMs",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -19996,6 +21280,9 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
             Capacity,
             DeadRetentionMs,
             Concurrency,
+            CompletedRetentionMs,
+            RateLimit,
+            RatePeriodMs,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -20025,6 +21312,9 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                             "capacity" => Ok(GeneratedField::Capacity),
                             "deadRetentionMs" | "dead_retention_ms" => Ok(GeneratedField::DeadRetentionMs),
                             "concurrency" => Ok(GeneratedField::Concurrency),
+                            "completedRetentionMs" | "completed_retention_ms" => Ok(GeneratedField::CompletedRetentionMs),
+                            "rateLimit" | "rate_limit" => Ok(GeneratedField::RateLimit),
+                            "ratePeriodMs" | "rate_period_ms" => Ok(GeneratedField::RatePeriodMs),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -20052,6 +21342,9 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                 let mut capacity__ = None;
                 let mut dead_retention_ms__ = None;
                 let mut concurrency__ = None;
+                let mut completed_retention_ms__ = None;
+                let mut rate_limit__ = None;
+                let mut rate_period_ms__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Attempts => {
@@ -20118,6 +21411,30 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::CompletedRetentionMs => {
+                            if completed_retention_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("completedRetentionMs"));
+                            }
+                            completed_retention_ms__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::RateLimit => {
+                            if rate_limit__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("rateLimit"));
+                            }
+                            rate_limit__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::RatePeriodMs => {
+                            if rate_period_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("ratePeriodMs"));
+                            }
+                            rate_period_ms__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
                     }
                 }
                 Ok(QueuePolicy {
@@ -20129,6 +21446,9 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                     capacity: capacity__,
                     dead_retention_ms: dead_retention_ms__,
                     concurrency: concurrency__,
+                    completed_retention_ms: completed_retention_ms__,
+                    rate_limit: rate_limit__,
+                    rate_period_ms: rate_period_ms__,
                 })
             }
         }
@@ -20453,6 +21773,9 @@ impl serde::Serialize for QueueStatsResponse {
         if self.waiting != 0 {
             len += 1;
         }
+        if self.completed != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.QueueStatsResponse", len)?;
         if self.free != 0 {
             #[allow(clippy::needless_borrow)]
@@ -20484,6 +21807,11 @@ impl serde::Serialize for QueueStatsResponse {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("waiting", ToString::to_string(&self.waiting).as_str())?;
         }
+        if self.completed != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("completed", ToString::to_string(&self.completed).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -20500,6 +21828,7 @@ impl<'de> serde::Deserialize<'de> for QueueStatsResponse {
             "behind",
             "dead",
             "waiting",
+            "completed",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -20510,6 +21839,7 @@ impl<'de> serde::Deserialize<'de> for QueueStatsResponse {
             Behind,
             Dead,
             Waiting,
+            Completed,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -20537,6 +21867,7 @@ impl<'de> serde::Deserialize<'de> for QueueStatsResponse {
                             "behind" => Ok(GeneratedField::Behind),
                             "dead" => Ok(GeneratedField::Dead),
                             "waiting" => Ok(GeneratedField::Waiting),
+                            "completed" => Ok(GeneratedField::Completed),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -20562,6 +21893,7 @@ impl<'de> serde::Deserialize<'de> for QueueStatsResponse {
                 let mut behind__ = None;
                 let mut dead__ = None;
                 let mut waiting__ = None;
+                let mut completed__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Free => {
@@ -20612,6 +21944,14 @@ impl<'de> serde::Deserialize<'de> for QueueStatsResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Completed => {
+                            if completed__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("completed"));
+                            }
+                            completed__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(QueueStatsResponse {
@@ -20621,6 +21961,7 @@ impl<'de> serde::Deserialize<'de> for QueueStatsResponse {
                     behind: behind__.unwrap_or_default(),
                     dead: dead__.unwrap_or_default(),
                     waiting: waiting__.unwrap_or_default(),
+                    completed: completed__.unwrap_or_default(),
                 })
             }
         }
@@ -21425,6 +22766,9 @@ impl serde::Serialize for ReleaseShardsRequest {
         if !self.shards.is_empty() {
             len += 1;
         }
+        if !self.error.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ReleaseShardsRequest", len)?;
         if !self.group.is_empty() {
             struct_ser.serialize_field("group", &self.group)?;
@@ -21436,6 +22780,9 @@ impl serde::Serialize for ReleaseShardsRequest {
         }
         if !self.shards.is_empty() {
             struct_ser.serialize_field("shards", &self.shards)?;
+        }
+        if !self.error.is_empty() {
+            struct_ser.serialize_field("error", &self.error)?;
         }
         struct_ser.end()
     }
@@ -21450,6 +22797,7 @@ impl<'de> serde::Deserialize<'de> for ReleaseShardsRequest {
             "group",
             "session",
             "shards",
+            "error",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -21457,6 +22805,7 @@ impl<'de> serde::Deserialize<'de> for ReleaseShardsRequest {
             Group,
             Session,
             Shards,
+            Error,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -21481,6 +22830,7 @@ impl<'de> serde::Deserialize<'de> for ReleaseShardsRequest {
                             "group" => Ok(GeneratedField::Group),
                             "session" => Ok(GeneratedField::Session),
                             "shards" => Ok(GeneratedField::Shards),
+                            "error" => Ok(GeneratedField::Error),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -21503,6 +22853,7 @@ impl<'de> serde::Deserialize<'de> for ReleaseShardsRequest {
                 let mut group__ = None;
                 let mut session__ = None;
                 let mut shards__ = None;
+                let mut error__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Group => {
@@ -21525,12 +22876,19 @@ impl<'de> serde::Deserialize<'de> for ReleaseShardsRequest {
                             }
                             shards__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Error => {
+                            if error__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("error"));
+                            }
+                            error__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(ReleaseShardsRequest {
                     group: group__.unwrap_or_default(),
                     session: session__.unwrap_or_default(),
                     shards: shards__.unwrap_or_default(),
+                    error: error__.unwrap_or_default(),
                 })
             }
         }
@@ -22155,6 +23513,224 @@ impl<'de> serde::Deserialize<'de> for RenewSessionResponse {
         deserializer.deserialize_struct("baton.v1.RenewSessionResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for ReportProgressRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if !self.id.is_empty() {
+            len += 1;
+        }
+        if self.fencing_token != 0 {
+            len += 1;
+        }
+        if self.progress.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.ReportProgressRequest", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if !self.id.is_empty() {
+            struct_ser.serialize_field("id", &self.id)?;
+        }
+        if self.fencing_token != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("fencingToken", ToString::to_string(&self.fencing_token).as_str())?;
+        }
+        if let Some(v) = self.progress.as_ref() {
+            struct_ser.serialize_field("progress", v)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ReportProgressRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "id",
+            "fencing_token",
+            "fencingToken",
+            "progress",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Id,
+            FencingToken,
+            Progress,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "id" => Ok(GeneratedField::Id),
+                            "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
+                            "progress" => Ok(GeneratedField::Progress),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ReportProgressRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.ReportProgressRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ReportProgressRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut id__ = None;
+                let mut fencing_token__ = None;
+                let mut progress__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::FencingToken => {
+                            if fencing_token__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("fencingToken"));
+                            }
+                            fencing_token__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Progress => {
+                            if progress__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("progress"));
+                            }
+                            progress__ = map_.next_value()?;
+                        }
+                    }
+                }
+                Ok(ReportProgressRequest {
+                    queue: queue__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                    fencing_token: fencing_token__.unwrap_or_default(),
+                    progress: progress__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.ReportProgressRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ReportProgressResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let len = 0;
+        let struct_ser = serializer.serialize_struct("baton.v1.ReportProgressResponse", len)?;
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ReportProgressResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                            Err(serde::de::Error::unknown_field(value, FIELDS))
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ReportProgressResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.ReportProgressResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ReportProgressResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                while map_.next_key::<GeneratedField>()?.is_some() {
+                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                }
+                Ok(ReportProgressResponse {
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.ReportProgressResponse", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for ResetLatchRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -22721,6 +24297,9 @@ impl serde::Serialize for ReturnJobRequest {
         if self.fencing_token != 0 {
             len += 1;
         }
+        if self.delay_ms != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ReturnJobRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -22732,6 +24311,11 @@ impl serde::Serialize for ReturnJobRequest {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("fencingToken", ToString::to_string(&self.fencing_token).as_str())?;
+        }
+        if self.delay_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("delayMs", ToString::to_string(&self.delay_ms).as_str())?;
         }
         struct_ser.end()
     }
@@ -22747,6 +24331,8 @@ impl<'de> serde::Deserialize<'de> for ReturnJobRequest {
             "id",
             "fencing_token",
             "fencingToken",
+            "delay_ms",
+            "delayMs",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -22754,6 +24340,7 @@ impl<'de> serde::Deserialize<'de> for ReturnJobRequest {
             Queue,
             Id,
             FencingToken,
+            DelayMs,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -22778,6 +24365,7 @@ impl<'de> serde::Deserialize<'de> for ReturnJobRequest {
                             "queue" => Ok(GeneratedField::Queue),
                             "id" => Ok(GeneratedField::Id),
                             "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
+                            "delayMs" | "delay_ms" => Ok(GeneratedField::DelayMs),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -22800,6 +24388,7 @@ impl<'de> serde::Deserialize<'de> for ReturnJobRequest {
                 let mut queue__ = None;
                 let mut id__ = None;
                 let mut fencing_token__ = None;
+                let mut delay_ms__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -22822,12 +24411,21 @@ impl<'de> serde::Deserialize<'de> for ReturnJobRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::DelayMs => {
+                            if delay_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("delayMs"));
+                            }
+                            delay_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(ReturnJobRequest {
                     queue: queue__.unwrap_or_default(),
                     id: id__.unwrap_or_default(),
                     fencing_token: fencing_token__.unwrap_or_default(),
+                    delay_ms: delay_ms__.unwrap_or_default(),
                 })
             }
         }
@@ -23767,6 +25365,9 @@ impl serde::Serialize for ScheduleInfo {
         if self.failures != 0 {
             len += 1;
         }
+        if self.skips != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ScheduleInfo", len)?;
         if let Some(v) = self.schedule.as_ref() {
             struct_ser.serialize_field("schedule", v)?;
@@ -23790,6 +25391,9 @@ impl serde::Serialize for ScheduleInfo {
         if self.failures != 0 {
             struct_ser.serialize_field("failures", &self.failures)?;
         }
+        if self.skips != 0 {
+            struct_ser.serialize_field("skips", &self.skips)?;
+        }
         struct_ser.end()
     }
 }
@@ -23809,6 +25413,7 @@ impl<'de> serde::Deserialize<'de> for ScheduleInfo {
             "last_success_ms",
             "lastSuccessMs",
             "failures",
+            "skips",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -23819,6 +25424,7 @@ impl<'de> serde::Deserialize<'de> for ScheduleInfo {
             Problem,
             LastSuccessMs,
             Failures,
+            Skips,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -23846,6 +25452,7 @@ impl<'de> serde::Deserialize<'de> for ScheduleInfo {
                             "problem" => Ok(GeneratedField::Problem),
                             "lastSuccessMs" | "last_success_ms" => Ok(GeneratedField::LastSuccessMs),
                             "failures" => Ok(GeneratedField::Failures),
+                            "skips" => Ok(GeneratedField::Skips),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -23871,6 +25478,7 @@ impl<'de> serde::Deserialize<'de> for ScheduleInfo {
                 let mut problem__ = None;
                 let mut last_success_ms__ = None;
                 let mut failures__ = None;
+                let mut skips__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Schedule => {
@@ -23915,6 +25523,14 @@ impl<'de> serde::Deserialize<'de> for ScheduleInfo {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Skips => {
+                            if skips__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("skips"));
+                            }
+                            skips__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(ScheduleInfo {
@@ -23924,6 +25540,7 @@ impl<'de> serde::Deserialize<'de> for ScheduleInfo {
                     problem: problem__.unwrap_or_default(),
                     last_success_ms: last_success_ms__.unwrap_or_default(),
                     failures: failures__.unwrap_or_default(),
+                    skips: skips__.unwrap_or_default(),
                 })
             }
         }
@@ -24163,6 +25780,243 @@ impl<'de> serde::Deserialize<'de> for schedule_run::Result {
             }
         }
         deserializer.deserialize_any(GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SelectQueueRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queues.is_empty() {
+            len += 1;
+        }
+        if self.wait_ms != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.SelectQueueRequest", len)?;
+        if !self.queues.is_empty() {
+            struct_ser.serialize_field("queues", &self.queues)?;
+        }
+        if self.wait_ms != 0 {
+            struct_ser.serialize_field("waitMs", &self.wait_ms)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SelectQueueRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queues",
+            "wait_ms",
+            "waitMs",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queues,
+            WaitMs,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queues" => Ok(GeneratedField::Queues),
+                            "waitMs" | "wait_ms" => Ok(GeneratedField::WaitMs),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SelectQueueRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.SelectQueueRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SelectQueueRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queues__ = None;
+                let mut wait_ms__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queues => {
+                            if queues__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queues"));
+                            }
+                            queues__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::WaitMs => {
+                            if wait_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("waitMs"));
+                            }
+                            wait_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(SelectQueueRequest {
+                    queues: queues__.unwrap_or_default(),
+                    wait_ms: wait_ms__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.SelectQueueRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SelectQueueResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if self.policy.is_some() {
+            len += 1;
+        }
+        if self.has_job_options {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.SelectQueueResponse", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if let Some(v) = self.policy.as_ref() {
+            struct_ser.serialize_field("policy", v)?;
+        }
+        if self.has_job_options {
+            struct_ser.serialize_field("hasJobOptions", &self.has_job_options)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SelectQueueResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "policy",
+            "has_job_options",
+            "hasJobOptions",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Policy,
+            HasJobOptions,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "policy" => Ok(GeneratedField::Policy),
+                            "hasJobOptions" | "has_job_options" => Ok(GeneratedField::HasJobOptions),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SelectQueueResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.SelectQueueResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SelectQueueResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut policy__ = None;
+                let mut has_job_options__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Policy => {
+                            if policy__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("policy"));
+                            }
+                            policy__ = map_.next_value()?;
+                        }
+                        GeneratedField::HasJobOptions => {
+                            if has_job_options__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hasJobOptions"));
+                            }
+                            has_job_options__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(SelectQueueResponse {
+                    queue: queue__.unwrap_or_default(),
+                    policy: policy__,
+                    has_job_options: has_job_options__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.SelectQueueResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for ServiceChanges {
@@ -25748,6 +27602,150 @@ impl<'de> serde::Deserialize<'de> for SetShardGroupResponse {
         deserializer.deserialize_struct("baton.v1.SetShardGroupResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for ShardFailure {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.shard.is_empty() {
+            len += 1;
+        }
+        if !self.worker.is_empty() {
+            len += 1;
+        }
+        if !self.error.is_empty() {
+            len += 1;
+        }
+        if self.count != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.ShardFailure", len)?;
+        if !self.shard.is_empty() {
+            struct_ser.serialize_field("shard", &self.shard)?;
+        }
+        if !self.worker.is_empty() {
+            struct_ser.serialize_field("worker", &self.worker)?;
+        }
+        if !self.error.is_empty() {
+            struct_ser.serialize_field("error", &self.error)?;
+        }
+        if self.count != 0 {
+            struct_ser.serialize_field("count", &self.count)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ShardFailure {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "shard",
+            "worker",
+            "error",
+            "count",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Shard,
+            Worker,
+            Error,
+            Count,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "shard" => Ok(GeneratedField::Shard),
+                            "worker" => Ok(GeneratedField::Worker),
+                            "error" => Ok(GeneratedField::Error),
+                            "count" => Ok(GeneratedField::Count),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ShardFailure;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.ShardFailure")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ShardFailure, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut shard__ = None;
+                let mut worker__ = None;
+                let mut error__ = None;
+                let mut count__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Shard => {
+                            if shard__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("shard"));
+                            }
+                            shard__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Worker => {
+                            if worker__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("worker"));
+                            }
+                            worker__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Error => {
+                            if error__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("error"));
+                            }
+                            error__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Count => {
+                            if count__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("count"));
+                            }
+                            count__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(ShardFailure {
+                    shard: shard__.unwrap_or_default(),
+                    worker: worker__.unwrap_or_default(),
+                    error: error__.unwrap_or_default(),
+                    count: count__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.ShardFailure", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for ShardGroupConfig {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -25918,6 +27916,9 @@ impl serde::Serialize for ShardGroupInfo {
         if !self.owners.is_empty() {
             len += 1;
         }
+        if !self.failures.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ShardGroupInfo", len)?;
         if let Some(v) = self.config.as_ref() {
             struct_ser.serialize_field("config", v)?;
@@ -25930,6 +27931,9 @@ impl serde::Serialize for ShardGroupInfo {
         }
         if !self.owners.is_empty() {
             struct_ser.serialize_field("owners", &self.owners)?;
+        }
+        if !self.failures.is_empty() {
+            struct_ser.serialize_field("failures", &self.failures)?;
         }
         struct_ser.end()
     }
@@ -25945,6 +27949,7 @@ impl<'de> serde::Deserialize<'de> for ShardGroupInfo {
             "workers",
             "unowned",
             "owners",
+            "failures",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -25953,6 +27958,7 @@ impl<'de> serde::Deserialize<'de> for ShardGroupInfo {
             Workers,
             Unowned,
             Owners,
+            Failures,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -25978,6 +27984,7 @@ impl<'de> serde::Deserialize<'de> for ShardGroupInfo {
                             "workers" => Ok(GeneratedField::Workers),
                             "unowned" => Ok(GeneratedField::Unowned),
                             "owners" => Ok(GeneratedField::Owners),
+                            "failures" => Ok(GeneratedField::Failures),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -26001,6 +28008,7 @@ impl<'de> serde::Deserialize<'de> for ShardGroupInfo {
                 let mut workers__ = None;
                 let mut unowned__ = None;
                 let mut owners__ = None;
+                let mut failures__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Config => {
@@ -26029,6 +28037,12 @@ impl<'de> serde::Deserialize<'de> for ShardGroupInfo {
                             }
                             owners__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Failures => {
+                            if failures__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("failures"));
+                            }
+                            failures__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(ShardGroupInfo {
@@ -26036,6 +28050,7 @@ impl<'de> serde::Deserialize<'de> for ShardGroupInfo {
                     workers: workers__.unwrap_or_default(),
                     unowned: unowned__.unwrap_or_default(),
                     owners: owners__.unwrap_or_default(),
+                    failures: failures__.unwrap_or_default(),
                 })
             }
         }
@@ -26062,6 +28077,12 @@ impl serde::Serialize for ShardGroupSummary {
         if self.workers != 0 {
             len += 1;
         }
+        if self.failing != 0 {
+            len += 1;
+        }
+        if self.failure.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ShardGroupSummary", len)?;
         if !self.group.is_empty() {
             struct_ser.serialize_field("group", &self.group)?;
@@ -26074,6 +28095,12 @@ impl serde::Serialize for ShardGroupSummary {
         }
         if self.workers != 0 {
             struct_ser.serialize_field("workers", &self.workers)?;
+        }
+        if self.failing != 0 {
+            struct_ser.serialize_field("failing", &self.failing)?;
+        }
+        if let Some(v) = self.failure.as_ref() {
+            struct_ser.serialize_field("failure", v)?;
         }
         struct_ser.end()
     }
@@ -26089,6 +28116,8 @@ impl<'de> serde::Deserialize<'de> for ShardGroupSummary {
             "shards",
             "unowned",
             "workers",
+            "failing",
+            "failure",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -26097,6 +28126,8 @@ impl<'de> serde::Deserialize<'de> for ShardGroupSummary {
             Shards,
             Unowned,
             Workers,
+            Failing,
+            Failure,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -26122,6 +28153,8 @@ impl<'de> serde::Deserialize<'de> for ShardGroupSummary {
                             "shards" => Ok(GeneratedField::Shards),
                             "unowned" => Ok(GeneratedField::Unowned),
                             "workers" => Ok(GeneratedField::Workers),
+                            "failing" => Ok(GeneratedField::Failing),
+                            "failure" => Ok(GeneratedField::Failure),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -26145,6 +28178,8 @@ impl<'de> serde::Deserialize<'de> for ShardGroupSummary {
                 let mut shards__ = None;
                 let mut unowned__ = None;
                 let mut workers__ = None;
+                let mut failing__ = None;
+                let mut failure__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Group => {
@@ -26177,6 +28212,20 @@ impl<'de> serde::Deserialize<'de> for ShardGroupSummary {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Failing => {
+                            if failing__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("failing"));
+                            }
+                            failing__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Failure => {
+                            if failure__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("failure"));
+                            }
+                            failure__ = map_.next_value()?;
+                        }
                     }
                 }
                 Ok(ShardGroupSummary {
@@ -26184,6 +28233,8 @@ impl<'de> serde::Deserialize<'de> for ShardGroupSummary {
                     shards: shards__.unwrap_or_default(),
                     unowned: unowned__.unwrap_or_default(),
                     workers: workers__.unwrap_or_default(),
+                    failing: failing__.unwrap_or_default(),
+                    failure: failure__,
                 })
             }
         }
@@ -26868,6 +28919,207 @@ impl<'de> serde::Deserialize<'de> for ShardWorkerInfo {
         deserializer.deserialize_struct("baton.v1.ShardWorkerInfo", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for StartJobRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if !self.id.is_empty() {
+            len += 1;
+        }
+        if self.fencing_token != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.StartJobRequest", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if !self.id.is_empty() {
+            struct_ser.serialize_field("id", &self.id)?;
+        }
+        if self.fencing_token != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("fencingToken", ToString::to_string(&self.fencing_token).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for StartJobRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "id",
+            "fencing_token",
+            "fencingToken",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Id,
+            FencingToken,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "id" => Ok(GeneratedField::Id),
+                            "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = StartJobRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.StartJobRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<StartJobRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut id__ = None;
+                let mut fencing_token__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::FencingToken => {
+                            if fencing_token__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("fencingToken"));
+                            }
+                            fencing_token__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(StartJobRequest {
+                    queue: queue__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                    fencing_token: fencing_token__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.StartJobRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for StartJobResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let len = 0;
+        let struct_ser = serializer.serialize_struct("baton.v1.StartJobResponse", len)?;
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for StartJobResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                            Err(serde::de::Error::unknown_field(value, FIELDS))
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = StartJobResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.StartJobResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<StartJobResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                while map_.next_key::<GeneratedField>()?.is_some() {
+                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                }
+                Ok(StartJobResponse {
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.StartJobResponse", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for SyncShardsRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -27061,6 +29313,9 @@ impl serde::Serialize for SyncShardsResponse {
         if self.safe_ms != 0 {
             len += 1;
         }
+        if self.has_job_options {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.SyncShardsResponse", len)?;
         if !self.shards.is_empty() {
             struct_ser.serialize_field("shards", &self.shards)?;
@@ -27079,6 +29334,9 @@ impl serde::Serialize for SyncShardsResponse {
         if self.safe_ms != 0 {
             struct_ser.serialize_field("safeMs", &self.safe_ms)?;
         }
+        if self.has_job_options {
+            struct_ser.serialize_field("hasJobOptions", &self.has_job_options)?;
+        }
         struct_ser.end()
     }
 }
@@ -27096,6 +29354,8 @@ impl<'de> serde::Deserialize<'de> for SyncShardsResponse {
             "isMember",
             "safe_ms",
             "safeMs",
+            "has_job_options",
+            "hasJobOptions",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -27105,6 +29365,7 @@ impl<'de> serde::Deserialize<'de> for SyncShardsResponse {
             Unchanged,
             IsMember,
             SafeMs,
+            HasJobOptions,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -27131,6 +29392,7 @@ impl<'de> serde::Deserialize<'de> for SyncShardsResponse {
                             "unchanged" => Ok(GeneratedField::Unchanged),
                             "isMember" | "is_member" => Ok(GeneratedField::IsMember),
                             "safeMs" | "safe_ms" => Ok(GeneratedField::SafeMs),
+                            "hasJobOptions" | "has_job_options" => Ok(GeneratedField::HasJobOptions),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -27155,6 +29417,7 @@ impl<'de> serde::Deserialize<'de> for SyncShardsResponse {
                 let mut unchanged__ = None;
                 let mut is_member__ = None;
                 let mut safe_ms__ = None;
+                let mut has_job_options__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Shards => {
@@ -27191,6 +29454,12 @@ impl<'de> serde::Deserialize<'de> for SyncShardsResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::HasJobOptions => {
+                            if has_job_options__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hasJobOptions"));
+                            }
+                            has_job_options__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(SyncShardsResponse {
@@ -27199,6 +29468,7 @@ impl<'de> serde::Deserialize<'de> for SyncShardsResponse {
                     unchanged: unchanged__.unwrap_or_default(),
                     is_member: is_member__.unwrap_or_default(),
                     safe_ms: safe_ms__.unwrap_or_default(),
+                    has_job_options: has_job_options__.unwrap_or_default(),
                 })
             }
         }
@@ -28374,6 +30644,134 @@ impl<'de> serde::Deserialize<'de> for WaitEdge {
         deserializer.deserialize_struct("baton.v1.WaitEdge", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for WaitForJobRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if !self.id.is_empty() {
+            len += 1;
+        }
+        if self.wait_ms != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.WaitForJobRequest", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if !self.id.is_empty() {
+            struct_ser.serialize_field("id", &self.id)?;
+        }
+        if self.wait_ms != 0 {
+            struct_ser.serialize_field("waitMs", &self.wait_ms)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for WaitForJobRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "id",
+            "wait_ms",
+            "waitMs",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Id,
+            WaitMs,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "id" => Ok(GeneratedField::Id),
+                            "waitMs" | "wait_ms" => Ok(GeneratedField::WaitMs),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = WaitForJobRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.WaitForJobRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<WaitForJobRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut id__ = None;
+                let mut wait_ms__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::WaitMs => {
+                            if wait_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("waitMs"));
+                            }
+                            wait_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(WaitForJobRequest {
+                    queue: queue__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                    wait_ms: wait_ms__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.WaitForJobRequest", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for WaitGraph {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -29034,6 +31432,116 @@ impl<'de> serde::Deserialize<'de> for WatchShardOwnersRequest {
             }
         }
         deserializer.deserialize_struct("baton.v1.WatchShardOwnersRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for WeightedQueue {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.queue.is_empty() {
+            len += 1;
+        }
+        if self.weight != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.WeightedQueue", len)?;
+        if !self.queue.is_empty() {
+            struct_ser.serialize_field("queue", &self.queue)?;
+        }
+        if self.weight != 0 {
+            struct_ser.serialize_field("weight", &self.weight)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for WeightedQueue {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "queue",
+            "weight",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Queue,
+            Weight,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "queue" => Ok(GeneratedField::Queue),
+                            "weight" => Ok(GeneratedField::Weight),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = WeightedQueue;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.WeightedQueue")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<WeightedQueue, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut queue__ = None;
+                let mut weight__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Queue => {
+                            if queue__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("queue"));
+                            }
+                            queue__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Weight => {
+                            if weight__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("weight"));
+                            }
+                            weight__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(WeightedQueue {
+                    queue: queue__.unwrap_or_default(),
+                    weight: weight__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.WeightedQueue", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for WhyRequest {

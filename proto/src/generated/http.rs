@@ -200,6 +200,10 @@
         "/baton.v1.Baton/SetQueuePolicy",
     ),
     (
+        "/v1/queue/progress",
+        "/baton.v1.Baton/ReportProgress",
+    ),
+    (
         "/v1/queue/purge",
         "/baton.v1.Baton/PurgeQueue",
     ),
@@ -228,12 +232,24 @@
         "/baton.v1.Baton/RunJobsNow",
     ),
     (
+        "/v1/queue/select",
+        "/baton.v1.Baton/SelectQueue",
+    ),
+    (
+        "/v1/queue/start",
+        "/baton.v1.Baton/StartJob",
+    ),
+    (
         "/v1/queue/stats",
         "/baton.v1.Baton/QueueStats",
     ),
     (
         "/v1/queue/take",
         "/baton.v1.Baton/TakeJobs",
+    ),
+    (
+        "/v1/queue/wait",
+        "/baton.v1.Baton/WaitForJob",
     ),
     (
         "/v1/quota/list",

@@ -59,7 +59,14 @@ impl Priority {
                 .claims
                 .iter()
                 .any(|claim| claim.label.len() > SMALL_BYTES);
-        if is_large || !step.push.is_empty() {
+        // One small follow-up takes the place of its job. More of them add load, like a push.
+        let adds_jobs = step.finish.iter().any(|finish| {
+            let mut jobs = finish.follow_ups.iter().flat_map(|step| &step.push);
+            jobs.next()
+                .is_some_and(|job| job.payload.len() > SMALL_BYTES)
+                || jobs.next().is_some()
+        });
+        if is_large || adds_jobs || !step.push.is_empty() {
             Self::Bulk
         } else if step.finish.is_empty() || wanted > step.finish.len() {
             Self::Acquire

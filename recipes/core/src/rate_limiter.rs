@@ -7,6 +7,8 @@
 //! Only the latest reservation can be refunded: rewinding the TAT past a later one would issue that one's time slot twice. A
 //! [`Waiter`] therefore reserves nothing until its first permit is almost valid, so it has nothing to refund if it gives up or
 //! dies. A reservation of several permits stays the latest one until it is almost valid.
+//!
+//! The state machine runs [`Rate`] and [`Bucket`] for the rate limit of a job queue, so a change to them needs a new feature level.
 
 use std::time::Duration;
 
@@ -158,9 +160,20 @@ impl Bucket {
         self.tat = reservation.after;
     }
 
+    /// Returns the number of permits that are valid at once.
+    pub fn available(&self, request: Request) -> u128 {
+        let unused = (self.now + request.burst_time).saturating_sub(self.tat);
+        unused.as_nanos() / request.interval.as_nanos()
+    }
+
+    /// Returns the stored form, with the reservations taken.
+    pub fn encode(&self) -> Bytes {
+        encode(self.tat)
+    }
+
     /// Returns the transaction that stores the reservations taken. If the key has changed, the transaction reads it instead.
     pub fn commit(&self, key: &Bytes) -> TxnRequest {
-        let swap = txn::compare_and_swap(key, self.revision, encode(self.tat));
+        let swap = txn::compare_and_swap(key, self.revision, self.encode());
         txn::or_get(swap, key)
     }
 }

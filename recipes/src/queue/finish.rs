@@ -207,6 +207,7 @@ impl Claim {
             reason: reason.chars().take(4096).collect(),
             attempts,
             retry_ms,
+            ..v1::FailJobRequest::default()
         }
     }
 

@@ -90,6 +90,7 @@ impl NewJob {
             delay_ms: job.due.map_or(0, |due| due.saturating_sub(now())),
             group: job.metadata.group.clone().unwrap_or_default(),
             key: job.metadata.key.clone().unwrap_or_default(),
+            ..v1::NewJob::default()
         }
     }
 

@@ -51,6 +51,8 @@ pub const WITH_SESSION_PRIORITIES: u32 = 14;
 pub const WITH_SCOPED_REQUEST_IDS: u32 = baton_state_machine::SCOPED_REQUEST_IDS_LEVEL;
 /// First feature level at which job metadata counts toward a byte quota.
 pub const WITH_QUOTA_METADATA: u32 = baton_state_machine::QUOTA_METADATA_LEVEL;
+/// First feature level that supports the options of jobs and policies, follow-ups, enforced time limits and shard failures.
+pub const WITH_JOB_OPTIONS: u32 = 14;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -118,6 +120,7 @@ pub fn needed_by(op: &Op) -> u32 {
         }
         Op::EndLeases(_) => WITH_ENDED_LEASES,
         Op::SetQuota(_) | Op::RemoveQuota(_) => WITH_QUOTAS,
+        Op::QueueStep(step) if step.has_job_options => WITH_JOB_OPTIONS,
         Op::QueueStep(_) => WITH_QUEUE_STEPS,
         Op::BindSession(_) => WITH_SESSION_BINDINGS,
     }

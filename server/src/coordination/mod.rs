@@ -59,7 +59,7 @@ impl Coordinator {
             surveys: Arc::default(),
             process: None,
         };
-        let retention = job_queue::manage::expire_dead_jobs(coordinator.clone());
+        let retention = job_queue::manage::sweep(coordinator.clone());
         let schedules = schedule::run(coordinator.clone());
         let shards = shards::controller::run(coordinator.core().clone());
         let work = async {

@@ -953,6 +953,7 @@ impl From<ApplyError> for RpcError {
             ApplyError::NotHeld(why) => Self::NotHeld(why),
             ApplyError::GuardLocksOut => Self::GuardLocksOut,
             ApplyError::GuardNotFound => Self::GuardNotFound,
+            ApplyError::QueueFull => Self::QueueFull,
             ApplyError::QuotaExceeded(why) => Self::QuotaExceeded(why),
             ApplyError::QuotaNotFound => Self::QuotaNotFound,
             ApplyError::TooManyQuotas => Self::TooManyQuotas,

@@ -91,6 +91,13 @@ pub(super) fn push_job(request: &pb::PushJobRequest) -> Checked {
     name("key", &request.key)
 }
 
+/// Checks a follow-up like a push.
+pub(crate) fn follow_up(queue: &str, job: &pb::NewJob) -> Checked {
+    name("queue", queue)?;
+    name("group", &job.group)?;
+    name("key", &job.key)
+}
+
 pub(super) fn push_jobs(request: &pb::PushJobsRequest) -> Checked {
     name("queue", &request.queue)?;
     for job in &request.jobs {
@@ -207,10 +214,10 @@ fn put_in(put: &PutRequest, is_move: bool) -> Checked {
     // The key is `baton.recipes/queue/<queue>/<dir>/<tail>`.
     let tail = put.key.splitn(5, is_slash).nth(4).unwrap_or_default();
     match dir {
-        Dir::Claim | Dir::Attempt | Dir::Line => name("worker label", &put.value)?,
+        Dir::Claim | Dir::Attempt | Dir::Run | Dir::Line => name("worker label", &put.value)?,
         Dir::Config => name("queue setting", &put.value)?,
         _ if is_move => return Ok(()),
-        Dir::Job | Dir::Body | Dir::Schedule => name("queue", queue)?,
+        Dir::Job | Dir::Body | Dir::Done | Dir::Schedule => name("queue", queue)?,
         Dir::Item | Dir::Later | Dir::Dead | Dir::Group | Dir::Dedup => {
             key("job metadata", &put.value)?
         }

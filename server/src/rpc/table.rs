@@ -174,6 +174,9 @@ table! {
             fingerprint(classify::next_jobs_fingerprint), limits(field_limits::next_jobs), in_session(|it| it.session);
         TakeJobs(pb::TakeJobsRequest): KeyPermissions, long_poll, deduplicated, limits(field_limits::take_jobs),
             in_session(|it| it.session);
+        SelectQueue(pb::SelectQueueRequest): KeyPermissions, long_poll;
+        StartJob(pb::StartJobRequest): KeyPermissions, release, accepts_expired_token;
+        ReportProgress(pb::ReportProgressRequest): KeyPermissions, accepts_expired_token;
         ExtendJob(pb::ExtendJobRequest): KeyPermissions, renewal, accepts_expired_token;
         ExtendJobs(pb::ExtendJobsRequest): KeyPermissions, renewal, urgent, accepts_expired_token, in_session(|it| it.session);
         AcknowledgeJob(pb::AcknowledgeJobRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
@@ -193,6 +196,7 @@ table! {
         PurgeQueue(pb::PurgeQueueRequest): KeyPermissions, deduplicated;
         ListJobs(pb::ListJobsRequest): KeyPermissions;
         GetJob(pb::GetJobRequest): KeyPermissions;
+        WaitForJob(pb::WaitForJobRequest): KeyPermissions, long_poll;
         CancelJobs(pb::CancelJobsRequest): KeyPermissions, deduplicated;
         RunJobsNow(pb::RunJobsNowRequest): KeyPermissions, deduplicated;
 

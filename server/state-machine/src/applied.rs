@@ -124,6 +124,8 @@ pub enum ApplyError {
     GuardNotFound,
     #[error("quota exceeded: {0}")]
     QuotaExceeded(Arc<QuotaExceeded>),
+    #[error("the queue of a follow-up is full")]
+    QueueFull,
     #[error("quota not found")]
     QuotaNotFound,
     #[error("too many quotas")]

@@ -154,6 +154,10 @@ mutants! {
     ConcurrencyIgnored = "concurrency-ignored",
     /// CancelJobs reports a job as cancelled, but does not delete it. A worker then completes a cancelled job.
     CancelIgnored = "cancel-ignored",
+    /// An acknowledgement pushes no follow-ups.
+    FollowUpDropped = "follow-up-dropped",
+    /// The leader never fails a job that has exceeded its time limit.
+    DeadlineIgnored = "deadline-ignored",
     /// A membership change is based on a stale membership. Of two concurrent changes, the second undoes the first.
     MembersOvertaken = "members-overtaken",
     /// A removed member is neither notified nor rejected. It keeps voting and serving.

@@ -1,6 +1,6 @@
 //! How much of a [quota](crate::quotas) a key uses, and the error for a write that would exceed one.
 //!
-//! A job counts as one key, with the size of its payload's key and value. The other keys of a queue, such as deduplication keys,
+//! A job counts as one key, with the size of its payload's key and value, or of its record once it is completed. The other keys of a queue, such as deduplication keys,
 //! claims and settings, are *metadata*, and so are the session keys that the Rust library writes with each of them. Metadata
 //! takes room from later pushes, but a write that adds only metadata is never refused, so a full queue can always be paused and
 //! drained.

@@ -300,6 +300,7 @@ async fn the_loss_of_a_job_tells_whether_the_job_is_still_in_the_queue() {
                     id,
                     fencing_token,
                     results,
+                    ..AcknowledgeJobRequest::default()
                 };
                 baton.acknowledge_job(request).await.map(drop)
             }
@@ -308,6 +309,7 @@ async fn the_loss_of_a_job_tells_whether_the_job_is_still_in_the_queue() {
                     queue,
                     id,
                     fencing_token,
+                    ..ReturnJobRequest::default()
                 };
                 baton.return_job(request).await.map(drop)
             }

@@ -72,6 +72,7 @@ fn done(job: &pb::Job) -> pb::DoneJob {
         id: job.id.clone(),
         fencing_token: job.fencing_token,
         results: vec![result],
+        ..pb::DoneJob::default()
     }
 }
 
@@ -144,6 +145,7 @@ async fn jobs_are_pushed_claimed_and_acknowledged_in_batches() {
         id: first.jobs[0].id.clone(),
         fencing_token: first.jobs[0].fencing_token,
         results: Vec::new(),
+        ..pb::AcknowledgeJobRequest::default()
     };
     let error = baton.acknowledge_job(again).await.unwrap_err();
     assert_eq!(error.code(), Code::FailedPrecondition);

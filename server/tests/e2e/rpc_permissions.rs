@@ -418,6 +418,7 @@ fn rows() -> Vec<Row> {
                 id: "01000/a".to_owned(),
                 fencing_token: 1,
                 results: Vec::new(),
+                ..v1::AcknowledgeJobRequest::default()
             }
         }),
         row("/baton.v1.Baton/AddGuard", Root, |number| {
@@ -636,6 +637,7 @@ fn rows() -> Vec<Row> {
                     fencing_token: 1,
                     ..v1::OwnedShard::default()
                 }],
+                ..v1::ReleaseShardsRequest::default()
             }
         }),
         row("/baton.v1.Baton/SyncShards", Root, |session| {

@@ -336,6 +336,7 @@ async fn keepalives_list_the_jobs_that_the_session_claims() {
         queue: claim.queue,
         id: claim.id,
         fencing_token: claim.fencing_token,
+        ..pb::ReturnJobRequest::default()
     };
     baton.return_job(request).await.expect("a return");
     assert_eq!(watch.claims_at(job.fencing_token + 1).await, []);

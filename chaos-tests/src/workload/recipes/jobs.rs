@@ -265,6 +265,7 @@ impl Actor {
             id: job.id.clone(),
             fencing_token: job.fencing_token,
             results: vec![self.result(job)],
+            ..DoneJob::default()
         });
         let request = AcknowledgeJobsRequest {
             queue: QUEUE.to_owned(),
@@ -287,6 +288,7 @@ impl Actor {
                     fencing_token,
                     results: vec![self.result(&job)],
                     id: job.id,
+                    ..AcknowledgeJobRequest::default()
                 };
                 let done = self.ask(life, "queue", request, method!(acknowledge_job));
                 if done.await.is_ok() {
@@ -301,6 +303,7 @@ impl Actor {
                     reason: "as planned".to_owned(),
                     attempts: if self.carelessly { 1 } else { ATTEMPTS },
                     retry_ms: Some(self.rng.random_range(30..=200)),
+                    ..FailJobRequest::default()
                 };
                 let failed = self.ask(life, "queue", request, method!(fail_job));
                 if failed.await.is_ok_and(|failed| failed.dead) {
@@ -312,6 +315,7 @@ impl Actor {
                     queue,
                     id: job.id,
                     fencing_token,
+                    ..ReturnJobRequest::default()
                 };
                 let returned = self.ask(life, "queue", request, method!(return_job));
                 // If this fails, the visibility timeout expires.

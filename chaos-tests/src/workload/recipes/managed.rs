@@ -177,6 +177,7 @@ impl Actor {
                             id,
                             fencing_token,
                             results,
+                            ..rpc::DoneJob::default()
                         });
                     }
                     50..97 => {

@@ -20,11 +20,12 @@ pub fn dead_letters(keys: &Keys, after: Option<&str>, limit: usize) -> RangeRequ
 /// Returns the transaction that requeues a dead job with no failures, at the tail of its priority or group. It fails if another
 /// job has acquired the deduplication key in the meantime.
 pub fn revive(keys: &Keys, id: &str, entry: &KeyValue) -> TxnRequest {
-    let metadata = JobMetadata {
+    let mut metadata = JobMetadata {
         failures: 0,
         died: None,
         ..JobMetadata::decode(&entry.value)
     };
+    metadata.options.after = None;
     let mut txn = remove(entry);
     reserve_dedup_key(&mut txn, keys, id, &metadata);
     txn.success.push(enqueue(keys, id, &metadata));

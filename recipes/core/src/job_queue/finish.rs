@@ -42,9 +42,9 @@ impl HeldJob {
             token > 0,
             "fencing token {token} would match a missing claim"
         );
-        // A write by this claim is not an abandoned attempt.
+        // A write by this claim, or by the start of its suspect, is not an abandoned attempt.
         let abandoned =
-            attempt_key.map_or(0, |key| key.version - i64::from(key.mod_revision == token));
+            attempt_key.map_or(0, |key| key.version - i64::from(key.mod_revision >= token));
         let abandoned = u32::try_from(abandoned).unwrap_or(u32::MAX);
         Self {
             id,
@@ -61,7 +61,22 @@ impl HeldJob {
 
     /// Whether a failure of this attempt dead-letters the job.
     pub fn is_last_attempt(&self, max_attempts: Option<u32>) -> bool {
-        max_attempts.is_some_and(|max| self.attempt >= max)
+        self.max_attempts(max_attempts)
+            .is_some_and(|max| self.attempt >= max)
+    }
+
+    /// Returns the job's own maximum number of attempts, or else `default`.
+    fn max_attempts(&self, default: Option<u32>) -> Option<u32> {
+        self.metadata.options.attempts.or(default)
+    }
+
+    /// Whether the job may be what crashes its workers. One crash is rarely the job's fault, so it is enough only if another
+    /// would dead-letter the job.
+    pub(super) fn is_suspect(&self, max_attempts: Option<u32>) -> bool {
+        let crashes = self
+            .abandoned()
+            .saturating_add(self.metadata.options.crashes);
+        crashes >= 2 || crashes == 1 && self.is_last_attempt(max_attempts)
     }
 
     /// Returns what to do with a newly claimed job instead of delivering it, because earlier workers abandoned it.
@@ -77,7 +92,9 @@ impl HeldJob {
         random: u64,
     ) -> Option<Disposition> {
         let (previous, abandoned) = (self.attempt - 1, self.abandoned());
-        let is_exhausted = policy.attempts.is_some_and(|max| previous >= max);
+        let is_exhausted = self
+            .max_attempts(policy.attempts)
+            .is_some_and(|max| previous >= max);
         if !is_exhausted && (abandoned == 0 || previous < 2) {
             return None;
         }
@@ -146,6 +163,16 @@ pub enum Disposition {
     Retry(u64, JobMetadata),
     /// Dead-letter the job. Like `Ack`, this frees its deduplication key and unblocks its group.
     Dead(JobMetadata),
+}
+
+impl Disposition {
+    /// The metadata with which the job stays in the queue, if it does.
+    pub(super) fn metadata_mut(&mut self) -> Option<&mut JobMetadata> {
+        match self {
+            Self::Ack => None,
+            Self::Retry(_, metadata) | Self::Dead(metadata) => Some(metadata),
+        }
+    }
 }
 
 /// One job's part of a [`finish`] transaction.

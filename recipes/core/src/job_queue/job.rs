@@ -7,7 +7,8 @@ use baton_proto::v1::job::Content;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::policy::{DEFAULT_PRIORITY, ERROR_MAX};
+use super::options::{JobOptions, is_default};
+use super::policy::{DEFAULT_PRIORITY, ERROR_MAX, HEADER_BYTES_MAX, HEADERS_MAX};
 use crate::name::{NameError, check_segment};
 
 /// A job to push.
@@ -21,6 +22,8 @@ pub struct NewJob {
     pub due: Option<u64>,
     /// The initial metadata.
     pub metadata: JobMetadata,
+    /// The effect of the push if the deduplication key is in use. Only a [step](super::step) supports other modes than `Skip`.
+    pub on_duplicate: pb::OnDuplicate,
 }
 
 /// The rule that a new job breaks.
@@ -32,6 +35,8 @@ pub enum InvalidJob {
     Group(String, NameError),
     /// The job has both a group and a delay.
     DelayInGroup,
+    /// An option is invalid. Contains the message for the user.
+    Option(String),
 }
 
 /// Defines a conversion from a message that has a job's fields. `PushJobRequest` repeats the fields of `NewJob` instead of
@@ -44,7 +49,9 @@ macro_rules! from_message {
         /// The job is invalid.
         pub fn $function(message: pb::$message, now: u64) -> Result<Self, InvalidJob> {
             // No `..`, so that a field added to the message must be handled here.
-            let pb::$message { content, priority, delay_ms, group, key, $($other: _,)* } = message;
+            let pb::$message {
+                content, priority, delay_ms, group, key, headers, attempts, time_limit_ms, start_ms, on_duplicate, $($other: _,)*
+            } = message;
             let priority = priority.unwrap_or(DEFAULT_PRIORITY.into());
             let job = Self {
                 payload: match content {
@@ -53,16 +60,36 @@ macro_rules! from_message {
                     None => Bytes::new(),
                 },
                 priority: u16::try_from(priority).map_err(|_| InvalidJob::Priority(priority))?,
-                due: (delay_ms > 0).then(|| now.saturating_add(delay_ms)),
+                due: due(delay_ms, start_ms, now)?,
+                on_duplicate: on_duplicate.try_into().map_err(|_| {
+                    InvalidJob::Option(format!("on_duplicate is {on_duplicate}, but must be SKIP, RUN_AFTER or REPLACE"))
+                })?,
                 metadata: JobMetadata {
                     group: Some(group).filter(|group| !group.is_empty()),
                     key: Some(key).filter(|key| !key.is_empty()),
+                    options: JobOptions {
+                        headers,
+                        attempts: (attempts > 0).then_some(attempts),
+                        time_limit_ms: (time_limit_ms > 0).then_some(time_limit_ms),
+                        ..JobOptions::default()
+                    },
                     ..JobMetadata::default()
                 },
             };
             job.validate().map(|()| job)
         }
     };
+}
+
+fn due(delay_ms: u64, start_ms: u64, now: u64) -> Result<Option<u64>, InvalidJob> {
+    match (delay_ms, start_ms) {
+        (0, 0) => Ok(None),
+        (_, 0) => Ok(Some(now.saturating_add(delay_ms))),
+        (0, _) => Ok(Some(start_ms.max(now))),
+        _ => Err(InvalidJob::Option(
+            "a job cannot have both delay_ms and start_ms: omit one of the two".to_owned(),
+        )),
+    }
 }
 
 impl NewJob {
@@ -73,6 +100,7 @@ impl NewJob {
             priority: DEFAULT_PRIORITY,
             due: None,
             metadata: JobMetadata::default(),
+            on_duplicate: pb::OnDuplicate::Skip,
         }
     }
 
@@ -85,16 +113,41 @@ impl NewJob {
         capacity
     );
 
-    /// Checks the rules for groups.
+    /// Checks the rules for options and groups.
     ///
     /// # Errors
     /// The job is invalid.
     pub fn validate(&self) -> Result<(), InvalidJob> {
+        self.validate_options().map_err(InvalidJob::Option)?;
         let Some(group) = &self.metadata.group else {
             return Ok(());
         };
         check_segment(group).map_err(|error| InvalidJob::Group(group.clone(), error))?;
         self.due.map_or(Ok(()), |_| Err(InvalidJob::DelayInGroup))
+    }
+
+    fn validate_options(&self) -> Result<(), String> {
+        let headers = &self.metadata.options.headers;
+        let bytes = self.metadata.options.header_bytes();
+        Err(if headers.len() > HEADERS_MAX {
+            format!(
+                "the job has {} headers, but may have at most {HEADERS_MAX}",
+                headers.len()
+            )
+        } else if bytes > HEADER_BYTES_MAX {
+            format!(
+                "the job's headers have {bytes} bytes, but may have at most {HEADER_BYTES_MAX}: move large values to the payload"
+            )
+        } else if headers.contains_key("") {
+            "the name of a header must not be empty".to_owned()
+        } else if self.on_duplicate != pb::OnDuplicate::Skip && self.metadata.key.is_none() {
+            format!(
+                "on_duplicate is {}, but the job has no deduplication key",
+                self.on_duplicate.as_str_name()
+            )
+        } else {
+            return Ok(());
+        })
     }
 }
 
@@ -103,7 +156,7 @@ impl NewJob {
 #[serde(default)]
 pub struct JobMetadata {
     /// Number of failed attempts.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub failures: u32,
     /// Reason for the last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,17 +164,15 @@ pub struct JobMetadata {
     /// Ordering group. Jobs of one group run one at a time, in push order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Deduplication key. At most one job that is not dead has a given key.
+    /// Deduplication key. At most one job that is not dead has a given key, apart from the predecessor that it waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// When the job was dead-lettered, as Unix time in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub died: Option<u64>,
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "required by serde")]
-fn is_zero(count: &u32) -> bool {
-    *count == 0
+    /// Parsed separately, so that it never affects how the other fields are parsed.
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub options: JobOptions,
 }
 
 impl JobMetadata {
@@ -132,6 +183,22 @@ impl JobMetadata {
 
     /// Parses the stored form. Invalid metadata counts as empty, so that the job is still delivered.
     pub fn decode(value: &[u8]) -> Self {
+        #[derive(Deserialize)]
+        struct Stored {
+            options: JobOptions,
+        }
+        let mut metadata = Self::decode_without_options(value);
+        // The options are the last field, and the only object.
+        if value.ends_with(b"}}")
+            && let Ok(Stored { options }) = serde_json::from_slice(value)
+        {
+            metadata.options = options;
+        }
+        metadata
+    }
+
+    /// Parses the stored form as releases before feature level 14 do.
+    pub fn decode_without_options(value: &[u8]) -> Self {
         serde_json::from_slice(value).unwrap_or_default()
     }
 
@@ -164,6 +231,10 @@ impl JobMetadata {
             last_error: self.error.unwrap_or_default(),
             group: self.group.unwrap_or_default(),
             key: self.key.unwrap_or_default(),
+            headers: self.options.headers,
+            max_attempts: self.options.attempts.unwrap_or_default(),
+            time_limit_ms: self.options.time_limit_ms.unwrap_or_default(),
+            isolated: false,
         }
     }
 }

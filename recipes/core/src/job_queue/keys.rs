@@ -13,7 +13,7 @@ pub const PREFIX: &str = "baton.recipes/queue/";
 
 /// A directory of a queue.
 ///
-/// A *plain* job has no delay, group or deduplication key and has never failed. It is a single key in `job/`, the only form that
+/// A *plain* job has no delay, group, deduplication key or options and has never failed. It is a single key in `job/`, the only form that
 /// early releases understand. Any other job has its payload in `body/` and an entry, holding its metadata, that moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dir {
@@ -29,23 +29,29 @@ pub enum Dir {
     Dead,
     /// `group/<group>/<priority>-<name>`: the metadata of each job of a group. Only the oldest of them also has an entry.
     Group,
-    /// `dedup/<key>`: the id of the live job with this deduplication key.
+    /// `dedup/<key>`: the id of the newest live job with this deduplication key. The planner rewrites the key whenever it delays
+    /// that job, so the key's mod revision leads to the job's entry in [`Dir::Later`].
     Dedup,
     /// `claim/<id>`: a worker's claim, attached to its lease. The value is the worker's label.
     Claim,
     /// `attempt/<id>`: written with each claim, and deleted when the worker reports an outcome. Its version therefore counts
     /// consecutive attempts without an outcome. Workers of earlier releases write it only if they limit attempts.
     Attempt,
+    /// `attempt/run/<id>`: the [`Run`](super::Run) of a claim, if it has one. Attached to the claim's lease. [`split_key`] reports
+    /// these keys as [`Dir::Attempt`], as earlier releases do.
+    Run,
+    /// `done/<id>`: a completed job that the policy retains, as an encoded `baton.v1.JobInfo`.
+    Done,
     /// `line/<lease>`: the wait queue of idle workers.
     Line,
-    /// `config/policy` and `config/paused`: the queue's settings.
+    /// `config/policy` and `config/paused`: the queue's settings. `config/rate`: the state of its rate limit.
     Config,
     /// `schedule/...`: the schedules that push to the queue.
     Schedule,
 }
 
 impl Dir {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Job,
         Self::Body,
         Self::Item,
@@ -55,6 +61,7 @@ impl Dir {
         Self::Dedup,
         Self::Claim,
         Self::Attempt,
+        Self::Done,
         Self::Line,
         Self::Config,
         Self::Schedule,
@@ -71,6 +78,8 @@ impl Dir {
             Self::Dedup => "dedup",
             Self::Claim => "claim",
             Self::Attempt => "attempt",
+            Self::Run => "attempt/run",
+            Self::Done => "done",
             Self::Line => "line",
             Self::Config => "config",
             Self::Schedule => "schedule",
@@ -130,6 +139,11 @@ impl Keys {
     /// The key that exists while the queue is paused.
     pub fn paused(&self) -> Bytes {
         self.key(Dir::Config, "paused")
+    }
+
+    /// The key of the [bucket](crate::rate_limiter::Bucket) of the policy's rate limit.
+    pub fn rate(&self) -> Bytes {
+        self.key(Dir::Config, "rate")
     }
 
     /// Returns the key that marks a job as the latest of a schedule. Removing the job without an acknowledgement must delete it.

@@ -15,6 +15,8 @@
 //! | dead | available or blocked | [`revive`] |
 //! | dead | deleted | [`discard`] |
 //! | any | deleted | a cancellation or purge, in [`manage`] |
+//!
+//! Time limits, isolation, postponement, follow-ups, completed jobs and deduplication modes exist only in [`step`].
 
 mod claim;
 mod dead_letter;
@@ -23,8 +25,10 @@ pub mod id;
 mod job;
 mod keys;
 pub mod manage;
+mod options;
 pub mod policy;
 mod push;
+mod run;
 pub mod stats;
 pub mod step;
 mod stored_policy;
@@ -35,7 +39,9 @@ pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob};
 pub use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};
+pub use options::{JobOptions, shorten_stack_trace};
 pub use push::{Batch, duplicate_of};
+pub use run::Run;
 pub use stored_policy::{InvalidPolicy, Policy};
 
 #[cfg(test)]

@@ -12,6 +12,27 @@ pub const DEFAULT_PRIORITY: u16 = 1000;
 /// Maximum characters of a stored failure reason, so that an entry always fits into the request that moves it.
 pub const ERROR_MAX: usize = 1000;
 
+/// Maximum number of failed attempts in a job's history.
+pub const FAILURES_MAX: usize = 5;
+
+/// Maximum size of a stored stack trace.
+pub const STACK_TRACE_BYTES_MAX: usize = 4 << 10;
+
+/// Maximum number of a job's headers.
+pub const HEADERS_MAX: usize = 64;
+
+/// Maximum total size of the names and values of a job's headers.
+pub const HEADER_BYTES_MAX: usize = 8 << 10;
+
+/// Maximum size of a job's output, and of the payload that a completed job keeps.
+pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
+
+/// Maximum number of follow-ups of one job.
+pub const FOLLOW_UPS_MAX: usize = 1000;
+
+/// Visibility timeout of a worker that polls, unless it or the policy sets one.
+pub const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
+
 /// Variation of the retry backoff in either direction, unless a policy sets it.
 pub const DEFAULT_JITTER_PERCENT: u32 = 25;
 

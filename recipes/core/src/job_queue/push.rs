@@ -14,21 +14,29 @@ impl NewJob {
     /// Returns the operation that pushes the job unless its deduplication key is in use. `is_blocked` comes from [`Batch::add`].
     pub fn push(&self, keys: &Keys, id: &str, is_blocked: bool) -> RequestOp {
         assert_eq!(self.validate(), Ok(()), "pushing an invalid job");
-        let (payload, metadata) = (self.payload.clone(), &self.metadata);
+        let metadata = &self.metadata;
         if self.due.is_none() && *metadata == JobMetadata::default() {
-            return put(&keys.key(Dir::Job, id), payload, 0);
+            return put(&keys.key(Dir::Job, id), self.payload.clone(), 0);
         }
+        let mut txn = when(Vec::new(), self.create(keys, id, is_blocked));
+        if let Some(key) = reserve_dedup_key(&mut txn, keys, id, metadata) {
+            txn.failure.push(get(&key));
+        }
+        nested(txn)
+    }
+
+    /// Returns the operations that create the payload and the entry of a job that is not plain.
+    pub(super) fn create(&self, keys: &Keys, id: &str, is_blocked: bool) -> Vec<RequestOp> {
+        let metadata = &self.metadata;
         let entry = match (self.due, &metadata.group) {
             (Some(due), _) => put(&keys.later(due, id), metadata.encode(), 0),
             (None, Some(group)) if is_blocked => put(&keys.member(group, id), metadata.encode(), 0),
             (None, _) => enqueue(keys, id, metadata),
         };
-        let body = put(&keys.key(Dir::Body, id), payload, 0);
-        let mut txn = when(Vec::new(), vec![body, entry]);
-        if let Some(key) = reserve_dedup_key(&mut txn, keys, id, metadata) {
-            txn.failure.push(get(&key));
-        }
-        nested(txn)
+        vec![
+            put(&keys.key(Dir::Body, id), self.payload.clone(), 0),
+            entry,
+        ]
     }
 }
 

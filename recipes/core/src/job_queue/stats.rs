@@ -7,13 +7,14 @@ use super::keys::{Dir, Keys};
 use crate::txn::response::count;
 use crate::txn::{range, when};
 
-const COUNTED: [Dir; 7] = [
+const COUNTED: [Dir; 8] = [
     Dir::Job,
     Dir::Body,
     Dir::Dead,
     Dir::Item,
     Dir::Later,
     Dir::Claim,
+    Dir::Done,
     Dir::Line,
 ];
 
@@ -41,8 +42,16 @@ pub fn request(keys: &Keys, count_workers: bool) -> TxnRequest {
 
 /// Parses the response to [`request`].
 pub fn parse(response: &TxnResponse) -> pb::QueueStatsResponse {
-    let [plain, bodies, dead, items, delayed, claimed, waiting] =
-        std::array::from_fn(|index| count(response, index));
+    let [
+        plain,
+        bodies,
+        dead,
+        items,
+        delayed,
+        claimed,
+        completed,
+        waiting,
+    ] = std::array::from_fn(|index| count(response, index));
     pb::QueueStatsResponse {
         free: (plain + items).saturating_sub(claimed),
         taken: claimed,
@@ -50,6 +59,7 @@ pub fn parse(response: &TxnResponse) -> pb::QueueStatsResponse {
         behind: bodies.saturating_sub(dead + items + delayed),
         dead,
         waiting,
+        completed,
     }
 }
 

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::policy::{Backoff, DEFAULT_JITTER_PERCENT};
+use crate::rate_limiter::{self, Rate, RateError};
 
 /// Defines [`Policy`] and everything that treats all of its fields alike.
 macro_rules! policy {
-    ($($(#[doc = $doc:literal])+ $field:ident: $type:ty,)+) => {
+    ($($(#[$attribute:meta])+ $field:ident: $type:ty,)+) => {
         /// The settings of a queue, or the options of one call. `None` means the default.
         ///
         /// It is stored as JSON, so field names are part of the stored format.
@@ -18,7 +19,7 @@ macro_rules! policy {
         #[serde(default)]
         pub struct Policy {
             $(
-                $(#[doc = $doc])+
+                $(#[$attribute])+
                 #[serde(skip_serializing_if = "Option::is_none")]
                 pub $field: Option<$type>,
             )+
@@ -73,7 +74,28 @@ policy! {
     dead_retention_ms: u64,
     /// Maximum number of claimed jobs.
     concurrency: u32,
+    /// How long a completed job is kept, in milliseconds.
+    #[serde(skip_deserializing)]
+    completed_retention_ms: u64,
+    /// Maximum number of claims per period.
+    #[serde(skip_deserializing)]
+    rate_limit: u32,
+    /// Period of the rate limit, in milliseconds.
+    #[serde(skip_deserializing)]
+    rate_period_ms: u64,
 }
+
+/// The fields that feature level 14 has added. They are parsed separately, so that they never invalidate the other fields.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Added {
+    completed_retention_ms: Option<u64>,
+    rate_limit: Option<u32>,
+    rate_period_ms: Option<u64>,
+}
+
+const DEFAULT_RATE_PERIOD_MS: u64 = 1000;
+const RATE_PERIOD_MS_MAX: u64 = 365 * 86_400_000;
 
 /// The rule that a policy breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -87,6 +109,14 @@ pub enum InvalidPolicy {
     /// The first backoff exceeds the maximum.
     #[error("invalid queue policy: backoff_ms is {0}, but must not exceed backoff_max_ms ({1})")]
     BackoffAboveMax(u64, u64),
+    /// The period of the rate limit is too long.
+    #[error(
+        "invalid queue policy: rate_period_ms is {0}, but must be at most {RATE_PERIOD_MS_MAX} (365 days)"
+    )]
+    RatePeriod(u64),
+    /// The rate cannot be represented.
+    #[error("invalid queue policy: {0}")]
+    Rate(RateError),
     /// A field to unset does not exist.
     #[error("unknown queue policy field {0:?}; the fields are {fields}", fields = Policy::FIELDS.join(", "))]
     UnknownField(String),
@@ -104,6 +134,9 @@ impl Policy {
             ("capacity", self.capacity),
             ("dead_retention_ms", self.dead_retention_ms),
             ("concurrency", self.concurrency.map(u64::from)),
+            ("completed_retention_ms", self.completed_retention_ms),
+            ("rate_limit", self.rate_limit.map(u64::from)),
+            ("rate_period_ms", self.rate_period_ms),
         ];
         if let Some((field, _)) = limits.into_iter().find(|(_, limit)| *limit == Some(0)) {
             return Err(InvalidPolicy::Zero(field));
@@ -111,6 +144,10 @@ impl Policy {
         if let Some(percent) = self.jitter_percent.filter(|percent| *percent > 100) {
             return Err(InvalidPolicy::Jitter(percent));
         }
+        if let Some(period) = self.rate_period_ms.filter(|it| *it > RATE_PERIOD_MS_MAX) {
+            return Err(InvalidPolicy::RatePeriod(period));
+        }
+        self.rate().transpose().map_err(InvalidPolicy::Rate)?;
         match self.backoff_ms.zip(self.backoff_max_ms) {
             Some((first, max)) if first > max => Err(InvalidPolicy::BackoffAboveMax(first, max)),
             _ => Ok(()),
@@ -124,10 +161,32 @@ impl Policy {
 
     /// Parses the stored form. An invalid policy counts as empty, so that jobs are still delivered.
     pub fn decode(value: &[u8]) -> Self {
+        let is_valid = |policy: &Self| policy.validate().is_ok();
         let policy = serde_json::from_slice::<Self>(value).ok();
-        policy
-            .filter(|it| it.validate().is_ok())
-            .unwrap_or_default()
+        let policy = policy.filter(is_valid).unwrap_or_default();
+        let whole = policy.with(serde_json::from_slice(value).unwrap_or_default());
+        Some(whole).filter(is_valid).unwrap_or(policy)
+    }
+
+    /// Returns the policy as releases before feature level 14 see it.
+    #[must_use]
+    pub fn without_job_options(self) -> Self {
+        self.with(Added::default())
+    }
+
+    fn with(self, added: Added) -> Self {
+        Self {
+            completed_retention_ms: added.completed_retention_ms,
+            rate_limit: added.rate_limit,
+            rate_period_ms: added.rate_period_ms,
+            ..self
+        }
+    }
+
+    /// Returns the request that one claim makes of the rate limit, if there is one.
+    pub(super) fn rate(&self) -> Option<Result<rate_limiter::Request, RateError>> {
+        let period = Duration::from_millis(self.rate_period_ms.unwrap_or(DEFAULT_RATE_PERIOD_MS));
+        Some(Rate::new(self.rate_limit?, period).and_then(|rate| rate.request(1)))
     }
 
     /// Restores all fields (`reset`) or those in `unset` to their default, and then applies the fields that are set in `changes`.

@@ -21,6 +21,7 @@ fn job(priority: u32, delay_ms: u64, group: &str, key: &str) -> NewJob {
         delay_ms,
         group: group.to_owned(),
         key: key.to_owned(),
+        ..pb::NewJob::default()
     };
     NewJob::from_proto(job, 1000).unwrap()
 }

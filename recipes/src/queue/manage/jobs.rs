@@ -7,6 +7,7 @@ use baton_client::v1::{self as pb, job::Content};
 use baton_recipes_core::job_queue::{Dir, Keys, manage};
 use bytes::Bytes;
 
+use crate::queue::handle::now;
 use crate::queue::view::job_id;
 use crate::queue::{ClaimInfo, JobId, QueueView};
 use crate::wall_clock::system_time;
@@ -166,7 +167,7 @@ impl QueueView {
     /// # Errors
     /// [`Error::Invalid`] if the cursor belongs to another listing, or a read failed.
     pub async fn jobs(&self, query: JobQuery) -> Result<JobPage, Error> {
-        let page = manage::jobs(&self.reader(), &self.keys, &query.0).await?;
+        let page = manage::jobs(&self.reader(), &self.keys, &query.0, now()).await?;
         let jobs = page.jobs.into_iter();
         let jobs = jobs.map(|job| JobInfo::from_proto(&self.keys, job));
         Ok(JobPage {
@@ -180,7 +181,7 @@ impl QueueView {
     /// # Errors
     /// A read failed.
     pub async fn job(&self, id: &JobId) -> Result<Option<JobInfo>, Error> {
-        let job = manage::job(&self.reader(), &self.keys, id.as_str()).await?;
+        let job = manage::job(&self.reader(), &self.keys, id.as_str(), now()).await?;
         job.map(|job| JobInfo::from_proto(&self.keys, job))
             .transpose()
     }

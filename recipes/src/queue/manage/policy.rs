@@ -67,6 +67,7 @@ impl QueuePolicy {
             capacity: self.capacity,
             dead_retention_ms: self.dead_retention.map(millis),
             concurrency: self.concurrency,
+            ..Policy::default()
         };
         policy
             .validate()
@@ -99,7 +100,7 @@ impl QueueView {
             let mut policy = QueuePolicy::from_stored(stored);
             change(&mut policy);
             let policy = policy.to_stored()?;
-            let txn = manage::set_policy(&self.keys, policy, revision);
+            let txn = manage::set_policy(&self.keys, stored, policy, revision);
             if self.write(txn).await?.succeeded {
                 return Ok(QueuePolicy::from_stored(policy));
             }

@@ -1,4 +1,4 @@
-//! The AcknowledgeJob(s), FailJob and ReturnJob RPCs.
+//! The AcknowledgeJob(s), FailJob, ReturnJob, StartJob and ReportProgress RPCs.
 //!
 //! The dedup note of an emulated step is the call's response, as in releases without steps, so any member can serve a retry.
 
@@ -7,8 +7,10 @@ use baton_proto::log::{
     Caller, QueueFinish, QueueFinished, QueueStep, QueueStepResult, QueueWrite,
 };
 use baton_proto::v1 as pb;
+use baton_proto::v1::job_output;
 use baton_proto::v1::job_result::Content;
-use baton_recipes_core::job_queue::policy::{BATCH_MAX, ERROR_MAX};
+use baton_recipes_core::job_queue::policy::{BATCH_MAX, ERROR_MAX, OUTPUT_BYTES_MAX};
+use baton_recipes_core::job_queue::shorten_stack_trace;
 use baton_state_machine::{Remembered, Response};
 use bytes::Bytes;
 use prost::Message;
@@ -61,7 +63,10 @@ impl Acknowledged {
 
 /// Returns how many of `acks` fit into `room`.
 pub(super) fn fitting(mut room: Room, acks: &[QueueFinish]) -> usize {
-    let fits = |ack: &&QueueFinish| room.take(*ack, 1 + ack.results.len());
+    let fits = |ack: &&QueueFinish| {
+        let follow_ups: usize = ack.follow_ups.iter().map(|step| step.push.len()).sum();
+        room.take(*ack, 1 + ack.results.len() + follow_ups)
+    };
     acks.iter().take_while(fits).count()
 }
 
@@ -85,7 +90,8 @@ impl Queue {
         caller: &Caller,
         jobs: Vec<pb::DoneJob>,
     ) -> Result<Vec<QueueFinish>, RpcError> {
-        core_thread::leave_to_visit(jobs.len()).await;
+        let items = jobs.iter().map(|job| 1 + job.follow_ups.len());
+        core_thread::leave_to_visit(items.sum()).await;
         let room = self.room(coordinator, caller);
         let parse = |job: pb::DoneJob| {
             if job.results.len() > coordinator.rpc.limits.max_txn_ops {
@@ -96,6 +102,8 @@ impl Queue {
                 id: job.id,
                 fencing_token: job.fencing_token,
                 results: results.collect::<Result<_, _>>()?,
+                output: job.output.map(parse_output).transpose()?,
+                follow_ups: self.parse_follow_ups(coordinator, job.follow_ups)?,
                 ..QueueFinish::default()
             };
             match { room }.take(&ack, 1) {
@@ -156,10 +164,11 @@ impl Queue {
             id: request.id,
             fencing_token: request.fencing_token,
             action: Action::Fail.into(),
-            results: Vec::new(),
             reason: request.reason.chars().take(ERROR_MAX).collect(),
             attempts: request.attempts,
             retry_ms: request.retry_ms,
+            stack_trace: shorten_stack_trace(request.stack_trace),
+            ..QueueFinish::default()
         };
         let response = |finished: &QueueFinished| pb::FailJobResponse {
             dead: finished.is_dead,
@@ -169,7 +178,7 @@ impl Queue {
             .await
     }
 
-    /// Puts a job back at its old position, without counting the attempt.
+    /// Puts a job back at its old position or postpones it, without counting the attempt.
     pub(crate) async fn release(
         &self,
         coordinator: &Coordinator,
@@ -180,6 +189,7 @@ impl Queue {
             id: request.id,
             fencing_token: request.fencing_token,
             action: Action::Return.into(),
+            retry_ms: Some(request.delay_ms).filter(|delay| *delay > 0),
             ..QueueFinish::default()
         };
         let response = |_: &QueueFinished| pb::ReturnJobResponse {};
@@ -187,8 +197,49 @@ impl Queue {
             .await
     }
 
-    /// Ends one claim, or fails if the claim is lost.
-    async fn finish_one<A: Message + Default>(
+    /// Starts the attempt of an isolated job.
+    pub(crate) async fn start(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        request: pb::StartJobRequest,
+    ) -> Result<pb::StartJobResponse, RpcError> {
+        let start = QueueFinish {
+            id: request.id,
+            fencing_token: request.fencing_token,
+            action: Action::Start.into(),
+            ..QueueFinish::default()
+        };
+        let response = |_: &QueueFinished| pb::StartJobResponse {};
+        self.finish_one(coordinator, caller, start, response).await
+    }
+
+    /// Stores the progress of a running job.
+    pub(crate) async fn report_progress(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        request: pb::ReportProgressRequest,
+    ) -> Result<pb::ReportProgressResponse, RpcError> {
+        let pb::JobProgress { percent, message } = request.progress.unwrap_or_default();
+        if percent > 100 {
+            return Err(RpcError::too_large("percent", percent, 100_u32));
+        }
+        let progress = QueueFinish {
+            id: request.id,
+            fencing_token: request.fencing_token,
+            action: Action::Progress.into(),
+            percent,
+            reason: message.chars().take(ERROR_MAX).collect(),
+            ..QueueFinish::default()
+        };
+        let response = |_: &QueueFinished| pb::ReportProgressResponse {};
+        self.finish_one(coordinator, caller, progress, response)
+            .await
+    }
+
+    /// Ends or updates one claim, or fails if the claim is lost.
+    pub(super) async fn finish_one<A: Message + Default>(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -219,6 +270,22 @@ impl Queue {
         let response = coordinator.deduplicate_with(caller, replay, work).await?;
         response.ok_or(RpcError::JobNotHeld)
     }
+}
+
+fn parse_output(output: pb::JobOutput) -> Result<Bytes, RpcError> {
+    let bytes = match output.content {
+        Some(job_output::Content::Text(text)) => text.into(),
+        Some(job_output::Content::Data(data)) => data,
+        None => Bytes::new(),
+    };
+    if bytes.len() > OUTPUT_BYTES_MAX {
+        let why = format!(
+            "the job's output has {} bytes, but may have at most {OUTPUT_BYTES_MAX}: store it elsewhere, and output a reference",
+            bytes.len()
+        );
+        return Err(RpcError::InvalidQueueRequest(why.into()));
+    }
+    Ok(bytes)
 }
 
 fn parse_result(result: pb::JobResult) -> Result<QueueWrite, RpcError> {

@@ -9,12 +9,15 @@ mod finish;
 pub(crate) mod handoff;
 mod idle;
 pub(crate) mod manage;
+mod parked;
 pub(crate) mod poll;
 mod push;
 mod queue;
 mod record;
+pub(crate) mod select;
+mod selectors;
 mod shared;
-mod step;
+pub(crate) mod step;
 pub(crate) mod visibility;
 mod workers;
 

@@ -1,8 +1,9 @@
-//! The PushJob and PushJobs RPCs.
+//! The PushJob and PushJobs RPCs, and the follow-ups of an acknowledgement.
 
 use baton_proto::etcdserverpb::TxnResponse;
 use baton_proto::log::{Caller, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::policy::FOLLOW_UPS_MAX;
 use baton_recipes_core::job_queue::{
     Batch, InvalidJob, NewJob, Policy, duplicate_of, id, stats, step,
 };
@@ -16,6 +17,7 @@ use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, part};
 use crate::rpc::error::RpcError;
+use crate::rpc::field_limits;
 
 /// Upper bound on the number of times that a job's transaction repeats the queue, group and key of the job.
 const KEYS_PER_JOB: usize = 8;
@@ -69,6 +71,40 @@ impl Queue {
         });
         let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
         self.push(coordinator, caller, &jobs, capacity).await
+    }
+
+    /// Converts the follow-ups of one of this queue's jobs into one step for each run of jobs with the same queue.
+    pub(super) fn parse_follow_ups(
+        &self,
+        coordinator: &Coordinator,
+        follow_ups: Vec<pb::FollowUp>,
+    ) -> Result<Vec<QueueStep>, RpcError> {
+        if follow_ups.len() > FOLLOW_UPS_MAX {
+            let why = format!(
+                "the job has {} follow-ups, but may have at most {FOLLOW_UPS_MAX}: let each follow-up push a part of the rest",
+                follow_ups.len()
+            );
+            return Err(RpcError::InvalidQueueRequest(why.into()));
+        }
+        let mut steps: Vec<QueueStep> = Vec::new();
+        for pb::FollowUp { queue, job } in follow_ups {
+            let queue = match queue.is_empty() {
+                true => self.clone(),
+                false => Self::new(queue)?,
+            };
+            let job = job.unwrap_or_default();
+            field_limits::follow_up(queue.keys.name(), &job)?;
+            let job = NewJob::from_proto(job, now(coordinator)).map_err(invalid)?;
+            match steps.last_mut().filter(|it| it.queue == queue.keys.name()) {
+                Some(step) => step.push.push(job.into()),
+                None => steps.push(QueueStep {
+                    push: vec![job.into()],
+                    has_job_options: true,
+                    ..queue.empty_step(coordinator)
+                }),
+            }
+        }
+        Ok(steps)
     }
 
     /// Pushes jobs in order, in as few steps as possible. A `capacity` of 0 means no limit.
@@ -230,5 +266,6 @@ fn invalid(error: InvalidJob) -> RpcError {
         InvalidJob::Priority(priority) => RpcError::too_large("priority", priority, u16::MAX),
         InvalidJob::Group(group, error) => RpcError::invalid_segment("group name", &group, error),
         InvalidJob::DelayInGroup => RpcError::DelayInGroup,
+        InvalidJob::Option(why) => RpcError::InvalidQueueRequest(why.into()),
     }
 }

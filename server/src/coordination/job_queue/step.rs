@@ -1,7 +1,7 @@
 //! Proposing a queue step: the Raft log entry that pushes or finishes jobs, and then claims jobs.
 
 use baton_proto::log::{Caller, QueueStep, QueueStepResult};
-use baton_recipes_core::job_queue::step::stored_bytes;
+use baton_recipes_core::job_queue::step::{needs_job_options, stored_bytes};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
 use prost::Message;
@@ -25,6 +25,11 @@ const ITEM_OVERHEAD_BYTES: usize = 5;
 /// Whether all members apply steps.
 pub(super) fn has_steps(coordinator: &Coordinator) -> bool {
     coordinator.has_level(feature_level::WITH_QUEUE_STEPS)
+}
+
+/// Whether all members apply the options of jobs and policies.
+pub(crate) fn has_job_options(coordinator: &Coordinator) -> bool {
+    coordinator.has_level(feature_level::WITH_JOB_OPTIONS)
 }
 
 /// The room that is left in a step.
@@ -79,10 +84,14 @@ impl Queue {
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        step: QueueStep,
+        mut step: QueueStep,
         note: impl Fn(Option<&QueueStepResult>) -> N,
     ) -> Result<QueueStepOutcome, RpcError> {
-        let outcome = if has_steps(coordinator) {
+        step.has_job_options = has_job_options(coordinator);
+        if !step.has_job_options && needs_job_options(&step) {
+            return Err(RpcError::MembersTooOld);
+        }
+        let outcome = if step.has_job_options || has_steps(coordinator) {
             let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
             let caller = with_note(caller, &note(None));
             let committed = coordinator.rpc.write_planned(&caller, step, priority, cost);

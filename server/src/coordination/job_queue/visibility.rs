@@ -6,22 +6,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_proto::log::{Caller, QueueDelivery};
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{Caller, QueueDelivery, QueueFinish, QueueFinished};
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::policy::DEFAULT_TIME_LIMIT_MS;
 use baton_recipes_core::job_queue::{Dir, id};
+use baton_recipes_core::session_holds::ended_key;
 use baton_recipes_core::txn::response;
 use baton_recipes_core::wait_queue::keys::is_marker;
 use baton_state_machine::Access;
 use parking_lot::Mutex;
 
-use super::queue::Queue;
+use super::queue::{Queue, read_state};
+use super::step::has_job_options;
 use crate::base::clock::uptime;
 use crate::coordination::Coordinator;
 use crate::coordination::common::lease::{Session, millis};
 use crate::rpc::error::RpcError;
 
-/// Default visibility timeout.
-const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
 /// A renewal also serves the calls that follow within this time, or within 1% of the TTL if that is shorter.
 const RECENT: Duration = Duration::from_millis(100);
 /// Interval at which all renewals are forgotten.
@@ -128,7 +130,9 @@ impl<'a> Visibility<'a> {
         }
         let state = self.coordinator.core().state().read();
         let keys = state.lease(self.lease).into_iter().flat_map(|it| &it.keys);
-        Ok(keys.filter(|key| !is_marker(key)).nth(ending).is_none())
+        let is_run = |key: &[u8]| self.queue.keys.tail(Dir::Run, key).is_some();
+        let mut keys = keys.filter(|key| !is_marker(key) && !is_run(key));
+        Ok(keys.nth(ending).is_none())
     }
 
     /// Restarts the visibility timeout. If the lease has expired, forgets the lease and returns false.
@@ -210,7 +214,7 @@ pub(crate) async fn extend(
     ))
 }
 
-/// Moves one claim to a new lease.
+/// Gives one claim a new timeout: as its deadline if its worker renews the lease, and otherwise as the TTL of a new lease.
 pub(crate) async fn extend_job(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -228,6 +232,35 @@ pub(crate) async fn extend_job(
     if !is_held() || !id::is_valid(&request.id) {
         return Err(RpcError::JobNotHeld);
     }
+    let (lease, run, is_session) = read_state(coordinator, |state, values| {
+        let lease = state.lease_of(&claim).unwrap_or_default();
+        let run = state.job_run(&queue.keys, &request.id, request.fencing_token, values);
+        let is_session = state.create_revision(&ended_key(lease)).is_some();
+        (lease, run.unwrap_or_default(), is_session)
+    })?;
+    let extend_deadline = |time_limit_ms: u32| {
+        let extension = QueueFinish {
+            id: request.id.clone(),
+            fencing_token: request.fencing_token,
+            action: Action::Extend.into(),
+            retry_ms: (time_limit_ms > 0).then_some(time_limit_ms.into()),
+            ..QueueFinish::default()
+        };
+        let response = move |extended: &QueueFinished| pb::ExtendJobResponse {
+            session: lease,
+            safe_ms: u32::try_from(extended.retry_ms).unwrap_or(u32::MAX),
+        };
+        queue.finish_one(coordinator, caller, extension, response)
+    };
+    // Such a worker would take a claim that leaves its lease for lost.
+    if (is_session || run.client_renews) && has_job_options(coordinator) {
+        if request.time_limit_ms > 0 {
+            coordinator
+                .rpc
+                .check_hold_ttl("time_limit_ms", request.time_limit_ms)?;
+        }
+        return extend_deadline(request.time_limit_ms).await;
+    }
     let session = queue
         .grant(coordinator, caller, request.time_limit_ms)
         .await?;
@@ -235,18 +268,22 @@ pub(crate) async fn extend_job(
         lease: session.lease,
         waiter: 0,
         fencing_token: request.fencing_token,
-        ids: vec![request.id],
+        ids: vec![request.id.clone()],
     };
     let attached = queue.attach(coordinator, caller, &delivery).await?.response;
     // The lease is revoked once it has no keys, so a long timeout does not outlast the job.
     coordinator.wait_queues.end_session(session.lease);
-    match response::nested(&attached, 0).is_some_and(|claim| claim.succeeded) {
-        true => Ok(pb::ExtendJobResponse {
-            session: session.lease,
-            safe_ms: safe_ms(&session),
-        }),
-        false => Err(RpcError::JobNotHeld),
+    if !response::nested(&attached, 0).is_some_and(|claim| claim.succeeded) {
+        return Err(RpcError::JobNotHeld);
     }
+    // This also moves the run to the new lease.
+    if run.deadline.is_some() {
+        extend_deadline(millis(session.ttl)).await?;
+    }
+    Ok(pb::ExtendJobResponse {
+        session: session.lease,
+        safe_ms: safe_ms(&session),
+    })
 }
 
 /// Returns the time since the last renewal was sent.

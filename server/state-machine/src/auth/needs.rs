@@ -5,7 +5,7 @@ use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command, QueueStep};
-use baton_recipes_core::job_queue::step::{Planner, push_op};
+use baton_recipes_core::job_queue::step::{Planner, follow_ups, push_op};
 use baton_recipes_core::{txn, wait_queue};
 use bytes::Bytes;
 
@@ -205,6 +205,9 @@ fn may_step(
                 &txn::when(Vec::new(), vec![push_op(keys, step, job)]),
             )?;
         }
+    }
+    for follow_up in follow_ups(step) {
+        may_step(rights, leases, index, follow_up)?;
     }
     for result in step.finish.iter().flat_map(|finish| &finish.results) {
         let put = PutRequest {

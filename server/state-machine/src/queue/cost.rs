@@ -3,6 +3,7 @@
 use baton_proto::log::QueueStep;
 use baton_proto::log::queue_finish::Action;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
+use baton_recipes_core::job_queue::step::follow_ups;
 use baton_recipes_core::job_queue::{Dir, Keys};
 
 use crate::State;
@@ -15,7 +16,8 @@ impl State {
             .iter()
             .map(|claim| BATCH_MAX.min(claim.most as usize));
         let wanted: usize = wanted.sum();
-        let jobs = most.min(step.push.len() + step.finish.len() + wanted);
+        let follow_ups: usize = follow_ups(step).map(|step| step.push.len()).sum();
+        let jobs = most.min(step.push.len() + step.finish.len() + follow_ups + wanted);
         if self.index.has_all_values() || jobs == most {
             return jobs;
         }
@@ -26,7 +28,7 @@ impl State {
         let failed = step
             .finish
             .iter()
-            .filter(|finish| finish.action() == Action::Fail);
+            .filter(|finish| matches!(finish.action(), Action::Fail | Action::Expire));
         let failed = failed.map(|finish| keys.key(Dir::Job, &finish.id));
         let claimed = (wanted > 0).then(|| self.available_jobs(&keys).take(wanted));
         let claimed = claimed.into_iter().flatten().map(|job| match job.is_plain {

@@ -3,15 +3,16 @@
 //! The rules are in `baton_recipes_core::job_queue::step`. This module gives its planner a view of the state and runs its plans.
 
 mod available;
+mod completion;
 mod cost;
 mod view;
 
-use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
 use baton_proto::log::{Caller, QueueDelivery, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::step::{self, Outlook, Plan, Planner};
-use baton_recipes_core::job_queue::{Candidate, Keys, Policy};
+use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run};
 
 pub(crate) use self::available::Cursors;
 use self::view::QueueView;
@@ -72,7 +73,7 @@ impl State {
             if claim.is_some() {
                 self.queue_cursors.advance(&self.index, planner.keys());
             }
-            let view = QueueView::new(self, planner.keys(), policy, archive);
+            let view = QueueView::new(self, planner.keys(), policy, archive).for_planner(&planner);
             let Some(mut plan) = planner.plan(&view) else {
                 break;
             };
@@ -80,7 +81,11 @@ impl State {
                 mutants::free_groups(planner.keys(), &mut plan.txn.success);
             }
             let served = planner.deliveries().len();
-            match self.run_plan(caller, &plan, archive, changes) {
+            let outcome = match plan.completions.is_empty() {
+                true => self.run_plan(caller, &plan, archive, changes),
+                false => self.run_and_complete(caller, step, &mut plan, archive, changes),
+            };
+            match outcome {
                 Ok(()) => planner.advance(plan, self.revision),
                 Err(error) if is_first => return Err(error),
                 // An error must change nothing, so a step that has taken effect ends here. The next one reports the error.
@@ -94,7 +99,7 @@ impl State {
             }
             is_first = changes.events.is_empty() && step.push.is_empty() && step.finish.is_empty();
         }
-        let view = QueueView::new(self, planner.keys(), policy, archive);
+        let view = QueueView::new(self, planner.keys(), policy, archive).for_planner(&planner);
         let mut jobs = Vec::new();
         for delivery in planner.deliveries().iter().filter(|_| answering.is_awaited) {
             jobs.extend(step::delivered(&view, planner.keys(), delivery));
@@ -143,16 +148,36 @@ impl State {
         archive: &dyn Archive,
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
-        let ops = &plan.txn.success;
-        if ops.is_empty() {
-            return Ok(());
+        if !plan.txn.success.is_empty() {
+            let branches = self.check_plan(caller, &plan.txn, archive)?;
+            self.write_plan(plan, &branches, archive, changes);
         }
-        if txn::may_grow(&plan.txn) {
+        Ok(())
+    }
+
+    fn check_plan(
+        &self,
+        caller: Option<&Caller>,
+        txn: &TxnRequest,
+        archive: &dyn Archive,
+    ) -> Result<Branches, ApplyError> {
+        if txn::may_grow(txn) {
             self.alarms.admit_growth()?;
         }
-        let branches = Branches::decide(self, &plan.txn, archive);
-        self.admit_changes(caller, &plan.txn, &branches)?;
-        self.check_txn_quotas(&plan.txn, &branches)?;
+        let branches = Branches::decide(self, txn, archive);
+        self.admit_changes(caller, txn, &branches)?;
+        self.check_txn_quotas(txn, &branches)?;
+        Ok(branches)
+    }
+
+    fn write_plan(
+        &mut self,
+        plan: &Plan,
+        branches: &Branches,
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
+        let ops = &plan.txn.success;
         let (mut nested, mut start) = (branches.walk().skip(1), 0);
         for end in plan.breaks.iter().copied().chain([ops.len()]) {
             let mut next = NextRevision::begin(self, changes);
@@ -160,7 +185,6 @@ impl State {
             next.commit();
             start = end;
         }
-        Ok(())
     }
 
     /// Returns a queue's stored policy.
@@ -201,9 +225,23 @@ impl State {
         step::delivered(&view, keys, delivery).collect()
     }
 
+    /// Returns the run of the claim with this fencing token, if it has one.
+    pub fn job_run(&self, keys: &Keys, id: &str, token: i64, archive: &dyn Archive) -> Option<Run> {
+        step::run_of(
+            &QueueView::new(self, keys, Policy::default(), archive),
+            keys,
+            id,
+            token,
+        )
+    }
+
     /// Plans the next transaction of a step without running it. Returns `None` if the step is complete.
     pub fn plan_queue_step(&self, planner: &Planner<'_>, archive: &dyn Archive) -> Option<Plan> {
-        planner.plan(&self.queue_view(planner.keys(), archive))
+        planner.plan(
+            &self
+                .queue_view(planner.keys(), archive)
+                .for_planner(planner),
+        )
     }
 
     fn queue_view<'a>(&'a self, keys: &'a Keys, archive: &'a dyn Archive) -> QueueView<'a> {

@@ -1,7 +1,9 @@
 //! The planner's view of one queue in the state.
 
+use std::cell::OnceCell;
+
 use baton_proto::mvccpb::KeyValue;
-use baton_recipes_core::job_queue::step::View;
+use baton_recipes_core::job_queue::step::{Planner, View};
 use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Policy};
 use bytes::Bytes;
 
@@ -15,6 +17,8 @@ pub(super) struct QueueView<'a> {
     keys: &'a Keys,
     policy: Policy,
     archive: &'a dyn Archive,
+    has_job_options: bool,
+    has_runs: OnceCell<bool>,
 }
 
 impl<'a> QueueView<'a> {
@@ -24,6 +28,21 @@ impl<'a> QueueView<'a> {
             keys,
             policy,
             archive,
+            has_job_options: true,
+            has_runs: OnceCell::new(),
+        }
+    }
+
+    /// Hides what feature level 14 has added, unless the planner follows its rules.
+    pub fn for_planner(self, planner: &Planner<'_>) -> Self {
+        match planner.has_job_options() {
+            true => self,
+            false => Self {
+                policy: self.policy.without_job_options(),
+                has_job_options: false,
+                has_runs: false.into(),
+                ..self
+            },
         }
     }
 }
@@ -42,6 +61,16 @@ pub(super) fn range(keys: &Keys, dir: Dir) -> KeyRange {
 impl View for QueueView<'_> {
     fn revision(&self) -> i64 {
         self.state.revision
+    }
+
+    fn has_job_options(&self) -> bool {
+        self.has_job_options
+    }
+
+    fn has_runs(&self) -> bool {
+        *self
+            .has_runs
+            .get_or_init(|| self.keys(Dir::Run).next().is_some())
     }
 
     fn policy(&self) -> Policy {
@@ -92,6 +121,16 @@ impl View for QueueView<'_> {
         first.sort_by(Listed::compare);
         let first = first.into_iter().take(limit);
         first.map(|listed| listed.key().into()).collect()
+    }
+
+    fn delayed_at(&self, revision: i64) -> impl Iterator<Item = Bytes> {
+        let prefix = self.keys.path(Dir::Later, "");
+        let start = Some((prefix.as_bytes(), revision));
+        let listed =
+            (self.state.index.directories()).starting_at(prefix.clone().into_bytes(), start);
+        listed
+            .take_while(move |it| it.create_revision == revision)
+            .map(|it| it.key().into())
     }
 
     fn available(&self) -> impl Iterator<Item = Candidate> {

@@ -61,6 +61,7 @@ impl Calls {
                 id: job.id,
                 fencing_token: job.fencing_token,
                 results: Vec::new(),
+                ..pb::DoneJob::default()
             };
             Ok((payload, claim))
         };

@@ -240,6 +240,7 @@ impl Worker {
             group: GROUP.to_owned(),
             session: session.journal.session,
             shards: vec![owned],
+            ..pb::ReleaseShardsRequest::default()
         };
         let attempt = |mut baton: Baton| {
             let request = request.clone();

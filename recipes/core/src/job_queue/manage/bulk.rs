@@ -15,8 +15,8 @@ use crate::txn::{nested, response, when};
 /// Jobs per read.
 const PAGE_JOBS: usize = 480;
 
-/// Maximum jobs per transaction. Each has up to 12 conditions and operations, and Baton allows 1024 in all by default.
-const BATCH_JOBS: usize = 80;
+/// Maximum jobs per transaction. Each has up to 13 conditions and operations, and Baton allows 1024 in all by default.
+const BATCH_JOBS: usize = 75;
 
 /// A change of all jobs in some states. The executor runs each [`next`](Self::next) transaction and [records](Self::record) its
 /// response.
@@ -59,6 +59,7 @@ impl Bulk {
             (Dir::Job, available),
             (Dir::Claim, claimed && !available),
             (Dir::Dead, selects(JobState::Dead)),
+            (Dir::Done, selects(JobState::Completed)),
         ];
         let walks = dirs.into_iter().filter(|(_, is_selected)| *is_selected);
         let walks = walks.map(|(dir, _)| {

@@ -16,7 +16,7 @@ use crate::txn::if_created;
 pub(super) struct Entry {
     pub id: String,
     pub dir: Dir,
-    /// The value is empty for a plain job.
+    /// The value is empty for a plain or completed job.
     pub pair: KeyValue,
     pub metadata: JobMetadata,
     /// A condition that must hold, besides the existence of `pair`, for the job to be in the state in which it was found.
@@ -26,7 +26,14 @@ pub(super) struct Entry {
 impl Entry {
     /// Returns `None` for a key that does not follow the layout.
     pub fn parse(keys: &Keys, pair: KeyValue) -> Option<Self> {
-        let dirs = [Dir::Job, Dir::Item, Dir::Later, Dir::Group, Dir::Dead];
+        let dirs = [
+            Dir::Job,
+            Dir::Item,
+            Dir::Later,
+            Dir::Group,
+            Dir::Dead,
+            Dir::Done,
+        ];
         let found = |dir| Some((dir, id_of(keys, dir, &pair.key)?));
         let (dir, id) = dirs.into_iter().find_map(found)?;
         let mut metadata = JobMetadata::decode(&pair.value);

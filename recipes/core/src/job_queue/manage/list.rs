@@ -7,10 +7,10 @@ use prost::Message;
 
 use super::entry::Entry;
 use super::locate::locate;
-use super::reader::{Read, Reader, key_only, read_each, with_value};
+use super::reader::{Read, Reader, key_only, read_each, read_one, with_value};
 use super::walk::{DeliveryOrder, Walk};
 use super::{ManageError, check_id, page_size};
-use crate::job_queue::{Candidate, Dir, HeldJob, Keys, id};
+use crate::job_queue::{Candidate, Dir, HeldJob, Keys, Run, id};
 
 /// Maximum size of a page with more than one job. gRPC clients accept 4 MiB by default.
 const PAGE_BYTES: usize = 3 << 20;
@@ -18,7 +18,10 @@ const PAGE_BYTES: usize = 3 << 20;
 /// Maximum number of jobs whose payloads are read at once.
 const READ_JOBS: usize = 25;
 
-/// Returns a job in any state, or `None` if the queue has no such job.
+/// Number of jobs after which a filtered listing ends its page.
+const EXAMINED_MAX: usize = 10_000;
+
+/// Returns a job in any state, or `None` if the queue has no such job. `now` is Unix time in milliseconds.
 ///
 /// # Errors
 /// The id is malformed, or a read failed.
@@ -26,14 +29,19 @@ pub async fn job<R: Reader>(
     reader: &R,
     keys: &Keys,
     id: &str,
+    now: u64,
 ) -> Result<Option<pb::JobInfo>, R::Error> {
     check_id(id).map_err(R::error)?;
     loop {
         let entries = locate(reader, keys, vec![id.to_owned()]).await?;
-        match describe(reader, keys, &entries, true).await?.pop() {
+        match describe(reader, keys, &entries, true, now).await?.pop() {
             // The job has just changed its state.
             Some(None) => {}
-            found => return Ok(found.flatten()),
+            Some(found) => return Ok(found),
+            None => {
+                let record = read_one(reader, with_value(keys.key(Dir::Done, id))).await?;
+                return Ok(record.kvs.first().and_then(|it| completed(&it.value)));
+            }
         }
     }
 }
@@ -46,6 +54,7 @@ pub async fn jobs<R: Reader>(
     reader: &R,
     keys: &Keys,
     request: &pb::ListJobsRequest,
+    now: u64,
 ) -> Result<pb::ListJobsResponse, R::Error> {
     let state = match JobState::try_from(request.state) {
         Ok(JobState::Unspecified) => JobState::Available,
@@ -56,18 +65,29 @@ pub async fn jobs<R: Reader>(
     let mut walk = resume(keys, state, &request.after).ok_or_else(invalid_cursor)?;
     let most = page_size(request.most);
     let mut page = pb::ListJobsResponse::default();
-    let (mut bytes, mut largest) = (0, 0);
+    let (mut bytes, mut largest, mut examined) = (0, 0, 0);
+    let wanted = request.error.to_lowercase();
+    let matches = |error: &str| wanted.is_empty() || error.to_lowercase().contains(&wanted);
     // The page ends at the first job that does not fit, so the last page has no cursor.
-    while let Some(entries) = walk.next(reader, keys, most.max(READ_JOBS) + 1).await? {
+    while let Some(mut entries) = walk.next(reader, keys, most.max(READ_JOBS) + 1).await? {
+        examined += entries.len();
+        let last = entries.last().map(|entry| cursor(keys, state, entry));
+        // The error of a completed job is known only once its record is read.
+        entries.retain(|it| {
+            it.dir == Dir::Done || matches(it.metadata.error.as_deref().unwrap_or_default())
+        });
         let mut entries = &entries[..];
         while !entries.is_empty() {
             // Sizes are unknown until the payloads are read, so estimate them from the page so far.
             let room = PAGE_BYTES.checked_div(largest).unwrap_or(1);
             let (batch, rest) = entries.split_at(room.clamp(1, READ_JOBS).min(entries.len()));
             entries = rest;
-            let jobs = describe(reader, keys, batch, !request.without_content).await?;
+            let jobs = describe(reader, keys, batch, !request.without_content, now).await?;
             for (entry, job) in batch.iter().zip(jobs) {
-                let Some(job) = job.filter(|job| job.state() == state) else {
+                let is_listed = |info: &pb::JobInfo| {
+                    info.state() == state && info.job.iter().any(|job| matches(&job.last_error))
+                };
+                let Some(job) = job.filter(is_listed) else {
                     continue;
                 };
                 bytes += job.encoded_len();
@@ -78,6 +98,10 @@ pub async fn jobs<R: Reader>(
                 page.jobs.push(job);
                 page.next = cursor(keys, state, entry);
             }
+        }
+        if let Some(last) = last.filter(|_| examined >= EXAMINED_MAX) {
+            page.next = last;
+            return Ok(page);
         }
     }
     page.next.clear();
@@ -107,6 +131,7 @@ fn resume(keys: &Keys, state: JobState, cursor: &str) -> Option<Walk> {
         JobState::Delayed => Dir::Later,
         JobState::Blocked => Dir::Group,
         JobState::Dead => Dir::Dead,
+        JobState::Completed => Dir::Done,
         JobState::Available | JobState::Unspecified => {
             let mut order = DeliveryOrder::new(&Candidate::DIRS, 0);
             if !cursor.is_empty() {
@@ -126,16 +151,17 @@ async fn describe<R: Reader>(
     keys: &Keys,
     entries: &[Entry],
     with_payload: bool,
+    now: u64,
 ) -> Result<Vec<Option<pb::JobInfo>>, R::Error> {
     let ranges = entries.iter().map(|entry| {
         let key = |dir| keys.key(dir, &entry.id);
+        let payload = match entry.dir {
+            Dir::Job | Dir::Done => entry.pair.key.clone(),
+            _ => key(Dir::Body),
+        };
         let payload = RangeRequest {
-            keys_only: !with_payload,
-            ..with_value(key(if entry.dir == Dir::Job {
-                Dir::Job
-            } else {
-                Dir::Body
-            }))
+            keys_only: !with_payload && entry.dir != Dir::Done,
+            ..with_value(payload)
         };
         let own = key_only(entry.pair.key.clone());
         [
@@ -143,27 +169,47 @@ async fn describe<R: Reader>(
             payload,
             with_value(key(Dir::Claim)),
             key_only(key(Dir::Attempt)),
+            with_value(key(Dir::Run)),
         ]
     });
     let reads = read_each(reader, ranges.collect()).await?;
-    let jobs = entries.iter().zip(reads);
-    Ok(jobs
-        .map(|(entry, reads)| job_info(keys, entry, reads, with_payload))
-        .collect())
+    let jobs = entries.iter().zip(reads).map(|(entry, reads)| {
+        let info = job_info(keys, entry, reads, now)?;
+        Some(if with_payload {
+            info
+        } else {
+            without_content(info)
+        })
+    });
+    Ok(jobs.collect())
 }
 
-fn job_info(
-    keys: &Keys,
-    entry: &Entry,
-    reads: [Read; 4],
-    with_payload: bool,
-) -> Option<pb::JobInfo> {
-    let [own, payload, claim, attempt] = reads.map(|mut read| read.range.kvs.pop());
+fn without_content(mut info: pb::JobInfo) -> pb::JobInfo {
+    if let Some(job) = &mut info.job {
+        job.content = None;
+    }
+    for failure in &mut info.failures {
+        failure.stack_trace.clear();
+    }
+    pb::JobInfo {
+        output: None,
+        ..info
+    }
+}
+
+fn completed(record: &Bytes) -> Option<pb::JobInfo> {
+    pb::JobInfo::decode(record.clone()).ok()
+}
+
+fn job_info(keys: &Keys, entry: &Entry, reads: [Read; 5], now: u64) -> Option<pb::JobInfo> {
+    let [own, payload, claim, attempt, run] = reads.map(|mut read| read.range.kvs.pop());
     own.filter(|own| own.create_revision == entry.pair.create_revision)?;
     let (id, metadata) = (&entry.id, &entry.metadata);
     let payload = payload.map_or_else(Bytes::new, |pair| pair.value);
+    if entry.dir == Dir::Done {
+        return completed(&payload);
+    }
     let mut job = metadata.clone().into_proto(id.clone(), payload);
-    job.content = job.content.filter(|_| with_payload);
     let state = match entry.dir {
         Dir::Later => JobState::Delayed,
         Dir::Group if claim.is_none() => JobState::Blocked,
@@ -177,6 +223,12 @@ fn job_info(
         .map_or(i64::MAX, |claim| claim.create_revision);
     let held = HeldJob::new(id.clone(), token, None, metadata.clone(), attempt.as_ref());
     job.attempt = held.attempt - u32::from(claim.is_none());
+    let run = run
+        .and_then(|run| Run::of_claim(&run, token))
+        .unwrap_or_default();
+    if claim.is_some() {
+        run.describe(&mut job);
+    }
     let claim = claim.unwrap_or_default();
     job.fencing_token = claim.create_revision;
     Some(pb::JobInfo {
@@ -187,5 +239,11 @@ fn job_info(
         died_ms: metadata.died.unwrap_or_default(),
         worker: String::from_utf8_lossy(&claim.value).into_owned(),
         session: claim.lease,
+        progress: run
+            .progress
+            .map(|(percent, message)| pb::JobProgress { percent, message }),
+        time_left_ms: run.deadline.map(|deadline| deadline.saturating_sub(now)),
+        failures: metadata.options.failures(),
+        ..pb::JobInfo::default()
     })
 }

@@ -5,6 +5,7 @@
 
 mod bulk;
 mod by_id;
+mod deadlines;
 mod entry;
 mod list;
 mod locate;
@@ -16,6 +17,7 @@ mod walk;
 
 pub use bulk::Bulk;
 pub use by_id::{Action, Batch, ById};
+pub use deadlines::{Overdue, overdue};
 pub use list::{job, jobs};
 pub use queues::{Names, info, next_queue, pause, resume, set_policy, stored_policy};
 pub use reader::Reader;
@@ -30,7 +32,9 @@ pub enum ManageError {
     #[error("invalid job ID {0:?}: expected an ID such as \"01000/694d7b1c\"")]
     InvalidId(String),
     /// A job state is unspecified or unknown.
-    #[error("invalid job state {0}: expected AVAILABLE, CLAIMED, DELAYED, BLOCKED or DEAD")]
+    #[error(
+        "invalid job state {0}: expected AVAILABLE, CLAIMED, DELAYED, BLOCKED, DEAD or COMPLETED"
+    )]
     InvalidState(i32),
     /// A pagination cursor is malformed, or belongs to another listing.
     #[error("invalid cursor {0:?}: pass the cursor of the previous page of the same listing")]

@@ -83,6 +83,7 @@ pub async fn info<R: Reader>(reader: &R, keys: &Keys) -> Result<pb::QueueInfo, R
         policy: Some(policy.unwrap_or_default().into()),
         paused: !pairs(&response, settings + 1).is_empty(),
         oldest_age_ms: None,
+        overdue: 0,
     })
 }
 
@@ -96,14 +97,19 @@ pub async fn stored_policy<R: Reader>(reader: &R, keys: &Keys) -> Result<(Policy
     Ok(stored.unwrap_or_default())
 }
 
-/// Returns the transaction that replaces the policy that [`stored_policy`] found at `revision`.
-pub fn set_policy(keys: &Keys, policy: Policy, revision: i64) -> TxnRequest {
+/// Returns the transaction that replaces the policy `old`, which [`stored_policy`] found at `revision`.
+pub fn set_policy(keys: &Keys, old: Policy, policy: Policy, revision: i64) -> TxnRequest {
     let key = keys.policy();
     let write = match policy == Policy::default() {
         true => delete(&key),
         false => put(&key, policy.encode(), 0),
     };
-    when(vec![if_modified(&key, revision)], vec![write])
+    let mut ops = vec![write];
+    // The permits that were taken at the old rate must not delay claims at the new one.
+    if (old.rate_limit, old.rate_period_ms) != (policy.rate_limit, policy.rate_period_ms) {
+        ops.push(delete(&keys.rate()));
+    }
+    when(vec![if_modified(&key, revision)], ops)
 }
 
 /// Returns the transaction that pauses delivery.

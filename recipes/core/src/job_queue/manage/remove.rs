@@ -65,8 +65,9 @@ fn removal(keys: &Keys, entry: &Entry) -> TxnRequest {
         return discard(keys, id, &entry.pair);
     }
     let dirs: &[Dir] = match entry.dir {
-        Dir::Job => &[Dir::Claim, Dir::Attempt],
-        Dir::Item => &[Dir::Claim, Dir::Attempt, Dir::Body],
+        Dir::Done => return when(entry.unchanged(), vec![delete(&entry.pair.key)]),
+        Dir::Job => &[Dir::Claim, Dir::Attempt, Dir::Run],
+        Dir::Item => &[Dir::Claim, Dir::Attempt, Dir::Run, Dir::Body],
         _ => &[Dir::Body],
     };
     let mut deleted = vec![entry.pair.key.clone(), keys.schedule_marker(id)];

@@ -1,6 +1,9 @@
-//! Deleting dead jobs that have outlived the retention of their queue's policy.
+//! Deleting dead and completed jobs that have outlived the retention of their queue's policy.
 
-use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
+use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1 as pb;
+use prost::Message;
 
 use super::entry::Entry;
 use super::queues::stored_policy;
@@ -9,22 +12,30 @@ use super::remove::take_batch;
 use super::walk::{next_priority, subdirectory};
 use crate::job_queue::policy::BATCH_MAX;
 use crate::job_queue::{Dir, Keys, discard};
-use crate::txn::{if_modified, nested, when};
+use crate::txn::{delete, if_modified, nested, when};
 
-/// A pass over the expired dead jobs of one queue. The executor runs each [`next`](Self::next) transaction.
+/// A pass over the expired dead or completed jobs of one queue. The executor runs each [`next`](Self::next) transaction.
 ///
-/// The pass reads only the oldest dead jobs of each priority, so its cost does not depend on the number of jobs that it keeps.
+/// The pass reads only the oldest jobs of each priority, so its cost does not depend on the number of jobs that it keeps.
 #[derive(Debug)]
 pub struct Expiry {
     keys: Keys,
+    dir: Dir,
     /// The lowest priority that may still have expired jobs.
     priority: u32,
 }
 
 impl Expiry {
-    /// Starts a pass.
-    pub fn new(keys: Keys) -> Self {
-        Self { keys, priority: 0 }
+    /// The directories whose jobs expire.
+    pub const DIRS: [Dir; 2] = [Dir::Dead, Dir::Done];
+
+    /// Starts a pass over one of [`DIRS`](Self::DIRS).
+    pub fn new(keys: Keys, dir: Dir) -> Self {
+        Self {
+            keys,
+            dir,
+            priority: 0,
+        }
     }
 
     /// Returns a transaction that deletes jobs which have expired at `now`, or `None` at the end. The transaction has no effect
@@ -39,29 +50,51 @@ impl Expiry {
     ) -> Result<Option<TxnRequest>, R::Error> {
         let keys = &self.keys;
         let (policy, revision) = stored_policy(reader, keys).await?;
-        let Some(retention) = policy.dead_retention_ms else {
+        let retention = match self.dir {
+            Dir::Done => Some(policy.completed_retention_ms.unwrap_or_default()),
+            _ => policy.dead_retention_ms,
+        };
+        let Some(cutoff) = retention.and_then(|retention| now.checked_sub(retention)) else {
             return Ok(None);
         };
-        let is_expired = |entry: &Entry| {
-            let died = entry.metadata.died;
-            died.is_some_and(|died| died.saturating_add(retention) <= now)
-        };
-        while let Some(priority) = next_priority(reader, keys, Dir::Dead, self.priority).await? {
-            // Workers' clocks differ, so a few expired jobs may follow one that has not expired.
-            let oldest = keys.oldest(Dir::Dead, &subdirectory(priority), BATCH_MAX);
-            let oldest = read_one(reader, oldest).await?.kvs.into_iter();
-            let entries = oldest.filter_map(|pair| Entry::parse(keys, pair));
-            let mut expired: Vec<Entry> = entries.filter(is_expired).collect();
-            self.priority = priority + u32::from(expired.is_empty());
-            if !expired.is_empty() {
-                let batch = take_batch(&mut expired, BATCH_MAX).into_iter();
-                let ops = batch.map(|job| nested(discard(keys, &job.id, &job.pair)));
-                return Ok(Some(when(
-                    vec![if_modified(&keys.policy(), revision)],
-                    ops.collect(),
-                )));
+        while let Some(priority) = next_priority(reader, keys, self.dir, self.priority).await? {
+            let dir = self.dir;
+            let oldest = |limit| read_one(reader, keys.oldest(dir, &subdirectory(priority), limit));
+            let ops = match self.dir {
+                // Workers' clocks differ, so a few expired jobs may follow one that has not expired.
+                Dir::Dead => expired_dead(keys, oldest(BATCH_MAX).await?.kvs, cutoff),
+                // Completed jobs can be large, and most passes find none that has expired.
+                _ if expired_completed(oldest(1).await?.kvs, cutoff).is_empty() => Vec::new(),
+                _ => expired_completed(oldest(BATCH_MAX).await?.kvs, cutoff),
+            };
+            self.priority = priority + u32::from(ops.is_empty());
+            if !ops.is_empty() {
+                return Ok(Some(when(vec![if_modified(&keys.policy(), revision)], ops)));
             }
         }
         Ok(None)
     }
+}
+
+fn expired_dead(keys: &Keys, oldest: Vec<KeyValue>, cutoff: u64) -> Vec<RequestOp> {
+    let entries = oldest
+        .into_iter()
+        .filter_map(|pair| Entry::parse(keys, pair));
+    let is_expired = |entry: &Entry| entry.metadata.died.is_some_and(|died| died <= cutoff);
+    let mut expired: Vec<Entry> = entries.filter(is_expired).collect();
+    let batch = take_batch(&mut expired, BATCH_MAX).into_iter();
+    batch
+        .map(|job| nested(discard(keys, &job.id, &job.pair)))
+        .collect()
+}
+
+fn expired_completed(oldest: Vec<KeyValue>, cutoff: u64) -> Vec<RequestOp> {
+    let is_expired = |pair: &&KeyValue| {
+        pb::JobInfo::decode(pair.value.clone()).is_ok_and(|job| job.completed_ms <= cutoff)
+    };
+    oldest
+        .iter()
+        .filter(is_expired)
+        .map(|pair| delete(&pair.key))
+        .collect()
 }

@@ -280,7 +280,7 @@ impl Walk {
         let pages = Pages::new(RangeRequest {
             key: key_after(&keys.key(dir, after)),
             max_create_revision: until,
-            keys_only: matches!(dir, Dir::Job | Dir::Claim),
+            keys_only: matches!(dir, Dir::Job | Dir::Claim | Dir::Done),
             ..keys.all(dir)
         });
         Self {

@@ -6,9 +6,10 @@ use baton_proto::v1 as pb;
 use bytes::Bytes;
 
 use super::finish::held;
-use super::{Phase, Plan, Planner, View, with_attempts};
+use super::rate::RateLimit;
+use super::{Phase, Plan, Planner, View, run_of, with_attempts};
 use crate::job_queue::policy::BATCH_MAX;
-use crate::job_queue::{Candidate, Dir, HeldJob, JobMetadata, Keys, Policy, promote};
+use crate::job_queue::{Candidate, Dir, Disposition, HeldJob, JobMetadata, Keys, Policy, promote};
 use crate::txn::{delete, if_created, if_modified, put};
 use crate::wait_queue;
 
@@ -27,8 +28,10 @@ const OVERDUE_MAX: usize = 64;
 pub struct Outlook {
     /// Number of jobs that are available or due, up to the requested limit.
     pub available: usize,
-    /// Number of further claims that the queue allows: 0 while it is paused, and `usize::MAX` without a concurrency limit.
+    /// Number of further claims that the queue allows: 0 while it is paused, and `usize::MAX` without a concurrency or rate limit.
     pub slots: usize,
+    /// When the rate limit allows the next claim, as Unix time in milliseconds. `None` if it allows one now.
+    pub next_slot: Option<u64>,
     /// Due time of the first delayed job, as Unix time in milliseconds.
     pub next_due: Option<u64>,
     /// The stored policy.
@@ -39,9 +42,11 @@ pub struct Outlook {
 pub fn outlook(view: &impl View, keys: &Keys, now: u64, limit: usize) -> Outlook {
     let available = view.available().take(limit).count();
     let due = delayed(view, keys).take_while(|(due, ..)| *due <= now);
+    let rate = RateLimit::of(view, keys, now);
     Outlook {
         available: available + due.take(limit - available).count(),
-        slots: slots(view),
+        slots: slots(view, rate.as_ref()),
+        next_slot: rate.and_then(|rate| Some(now.saturating_add(rate.wait_ms()?))),
         next_due: delayed(view, keys).next().map(|(due, ..)| due),
         policy: view.policy(),
     }
@@ -56,24 +61,28 @@ pub fn delivered(
     delivery.ids.iter().filter_map(move |id| {
         let job = held(view, keys, id, delivery.fencing_token)?;
         let payload = view.value(payload_key(keys, id, job.plain_payload.is_some()).as_bytes());
-        Some(pb::Job {
+        let mut job = pb::Job {
             fencing_token: job.token,
             attempt: job.attempt,
             ..job.metadata.into_proto(job.id, payload.unwrap_or_default())
-        })
+        };
+        let run = run_of(view, keys, id, delivery.fencing_token);
+        run.unwrap_or_default().describe(&mut job);
+        Some(job)
     })
 }
 
-fn payload_key(keys: &Keys, id: &str, is_plain: bool) -> String {
+pub(super) fn payload_key(keys: &Keys, id: &str, is_plain: bool) -> String {
     keys.path(if is_plain { Dir::Job } else { Dir::Body }, id)
 }
 
-fn slots(view: &impl View) -> usize {
-    match view.policy().concurrency {
+fn slots(view: &impl View, rate: Option<&RateLimit>) -> usize {
+    let slots = match view.policy().concurrency {
         _ if view.is_paused() => 0,
         Some(limit) => u64::from(limit).saturating_sub(view.count(Dir::Claim)) as usize,
         None => usize::MAX,
-    }
+    };
+    rate.map_or(slots, |rate| slots.min(rate.permits()))
 }
 
 /// Returns the due time, id and key of the first delayed jobs.
@@ -94,7 +103,8 @@ impl Planner<'_> {
             next: Phase::Claim(0),
             ..Plan::default()
         };
-        if due.peek().is_some() && slots(view) > 0 {
+        let rate = || RateLimit::of(view, &self.keys, self.step.now);
+        if due.peek().is_some() && slots(view, rate().as_ref()) > 0 {
             plan.txn.success.extend(due.filter_map(|(_, id, key)| {
                 let entry = view.pair(Bytes::copy_from_slice(key))?;
                 Some(promote(&self.keys, &id, &entry))
@@ -142,13 +152,15 @@ impl Planner<'_> {
         plan
     }
 
-    /// Claims the first available jobs and returns their ids. Overdue jobs among them are backed off or dead-lettered instead.
+    /// Claims the first available jobs and returns their ids. Overdue jobs among them are backed off or dead-lettered instead,
+    /// and successors that must still wait are delayed.
     fn choose(&self, view: &impl View, claim: &QueueClaim, plan: &mut Plan) -> Vec<String> {
         let keys = &self.keys;
         // Each job stores the label and the queue's name twice, which would multiply a long one.
         let fitting = CLAIM_BYTES_MAX / (2 * (keys.root().len() + claim.label.len()));
         let most = (claim.most as usize).min(fitting.clamp(1, BATCH_MAX));
-        let wanted = most.min(slots(view));
+        let rate = RateLimit::of(view, keys, self.step.now);
+        let wanted = most.min(slots(view, rate.as_ref()));
         let mut ids = Vec::new();
         if wanted == 0 {
             return ids;
@@ -166,16 +178,28 @@ impl Planner<'_> {
         for candidate in view.available().skip(skip) {
             let attempt = keys.key(Dir::Attempt, &candidate.id);
             let earlier = view.find(&attempt);
-            let job = (earlier.is_some() || policy.attempts.is_some() && !candidate.is_plain)
+            let job = (earlier.is_some() || !candidate.is_plain)
                 .then(|| as_held(view, &candidate, earlier.as_ref()));
             let last_worker = || view.value(&attempt).unwrap_or_default();
             let disposition = job.as_ref().and_then(|job| {
                 job.overdue(&policy, last_worker, self.step.now, self.random(overdue))
             });
+            let blocked_until = job
+                .as_ref()
+                .and_then(|it| self.blocked_until(view, &it.metadata));
+            let run = self.new_run(&policy, claim, job.as_ref());
+            let is_delivered = disposition.is_none() && blocked_until.is_none();
+            let is_isolated = is_delivered && run.as_ref().is_some_and(|run| run.is_isolated);
+            if is_isolated && !ids.is_empty() {
+                break;
+            }
             // The size of a lone job does not matter.
-            if wanted > 1 || overdue > 0 || disposition.is_some() {
+            if wanted > 1 || overdue > 0 || !is_delivered {
                 bytes +=
                     view.value_len(payload_key(keys, &candidate.id, candidate.is_plain).as_bytes());
+                bytes += job
+                    .as_ref()
+                    .map_or(0, |it| it.metadata.options.header_bytes());
                 if bytes > CLAIM_BYTES_MAX && ids.len() + overdue > 0 {
                     break;
                 }
@@ -188,26 +212,54 @@ impl Planner<'_> {
                     if_modified(&attempt, earlier.map_or(0, |key| key.mod_revision)),
                 ]);
             }
-            match job.zip(disposition) {
-                Some((job, disposition)) => {
-                    self.dispose(view, job, disposition, Vec::new(), plan);
-                    overdue += 1;
+            match (job, disposition, blocked_until) {
+                (Some(job), Some(disposition), _) => {
+                    self.dispose_overdue(view, job, disposition, plan)
                 }
-                None => {
-                    plan.txn.success.extend([
-                        put(&claim_key, claim.label.clone(), claim.lease),
-                        put(&attempt, claim.label.clone(), 0),
-                    ]);
+                (Some(job), None, Some(due)) => self.delay(view, job, due, plan),
+                _ => {
+                    let ops = &mut plan.txn.success;
+                    ops.push(put(&claim_key, claim.label.clone(), claim.lease));
+                    // The attempt of a suspect counts only once it starts, because another job may crash the worker first.
+                    if !is_isolated {
+                        ops.push(put(&attempt, claim.label.clone(), 0));
+                    }
+                    if let Some(run) = run {
+                        let key = keys.key(Dir::Run, &candidate.id);
+                        ops.push(put(&key, run.encode(), claim.lease));
+                    }
                     ids.push(candidate.id);
                 }
             }
-            if ids.len() == wanted || overdue == OVERDUE_MAX {
+            overdue += usize::from(!is_delivered);
+            if ids.len() == wanted || overdue == OVERDUE_MAX || is_isolated {
                 break;
             }
         }
+        let rate = rate.filter(|_| !ids.is_empty());
+        plan.txn
+            .success
+            .extend(rate.map(|it| it.take(keys, ids.len())));
         // A dead job may have unblocked its successor, and a backoff may be zero.
         plan.result.is_incomplete = overdue > 0 && ids.is_empty();
         ids
+    }
+
+    fn dispose_overdue(
+        &self,
+        view: &impl View,
+        job: HeldJob,
+        mut disposition: Disposition,
+        plan: &mut Plan,
+    ) {
+        if let Some(metadata) = disposition.metadata_mut()
+            && self.step.has_job_options
+            && job.abandoned() > 0
+        {
+            metadata.options.crashes = metadata.options.crashes.saturating_add(job.abandoned());
+            self.record_failure(view, metadata, &job.id, "");
+        }
+        self.dispose(view, job, disposition, Vec::new(), plan);
     }
 }
 
@@ -215,7 +267,7 @@ impl Planner<'_> {
 fn as_held(view: &impl View, job: &Candidate, attempt: Option<&KeyValue>) -> HeldJob {
     let metadata = match job.is_plain {
         true => JobMetadata::default(),
-        false => JobMetadata::decode(&view.value(&job.key).unwrap_or_default()),
+        false => view.metadata(&job.key).unwrap_or_default(),
     };
     let payload = job.is_plain.then(Bytes::new);
     HeldJob::new(

@@ -1,15 +1,17 @@
-//! Plans the end of claims: acknowledgements, failures and returns.
+//! Plans the end of claims: acknowledgements, failures, expired time limits and returns.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{QueueFinish, QueueFinished};
+use baton_proto::v1 as pb;
 use bytes::Bytes;
 
-use super::{Phase, Plan, Planner, View, with_attempts};
+use super::{Phase, Plan, Planner, View, run_of, with_attempts};
 use crate::job_queue::{Dir, Disposition, Finish, HeldJob, JobMetadata, Keys, id};
-use crate::txn::{if_created, put};
+use crate::txn::{delete, if_created, put};
 
 /// Returns the job that is claimed with this fencing token. The payload of a plain job is left empty.
 pub(super) fn held(view: &impl View, keys: &Keys, id: &str, token: i64) -> Option<HeldJob> {
@@ -23,12 +25,15 @@ pub(super) fn held(view: &impl View, keys: &Keys, id: &str, token: i64) -> Optio
     }
     let (payload, metadata) = match view.find(keys.path(Dir::Job, id).as_bytes()) {
         Some(_) => (Some(Bytes::new()), JobMetadata::default()),
-        None => (
-            None,
-            JobMetadata::decode(&view.value(keys.path(Dir::Item, id).as_bytes())?),
-        ),
+        None => (None, view.metadata(keys.path(Dir::Item, id).as_bytes())?),
     };
-    let attempt = view.find(keys.path(Dir::Attempt, id).as_bytes());
+    let mut attempt = view.find(keys.path(Dir::Attempt, id).as_bytes());
+    // Before feature level 14, a write after the claim counts as an abandoned attempt.
+    if let Some(key) = attempt.as_mut().filter(|key| key.mod_revision > token)
+        && !view.has_job_options()
+    {
+        key.mod_revision = 0;
+    }
     Some(HeldJob::new(
         id.to_owned(),
         token,
@@ -84,32 +89,128 @@ impl Planner<'_> {
             plan.txn.compare.push(if_created(&claim, job.token));
         }
         let mut outcome = QueueFinished::default();
-        let disposition = match finish.action() {
-            Action::Acknowledge => Disposition::Ack,
-            Action::Fail => {
-                let policy = with_attempts(view, finish.attempts);
-                outcome.is_dead = job.is_last_attempt(policy.attempts);
-                if outcome.is_dead {
-                    job.dead_letter(&finish.reason, now)
-                } else {
-                    let backoff = || policy.retry_ms(job.attempt, self.random(index));
-                    outcome.retry_ms = finish.retry_ms.unwrap_or_else(backoff);
-                    job.retry(&finish.reason, now.saturating_add(outcome.retry_ms))
-                }
+        let (action, run) = (finish.action(), run_of(view, keys, &job.id, job.token));
+        if matches!(action, Action::Start | Action::Progress | Action::Extend) {
+            return self.update_run(view, finish, &job, run.unwrap_or_default(), plan);
+        }
+        let is_expired = run
+            .as_ref()
+            .and_then(|it| it.deadline)
+            .is_some_and(|it| it <= now);
+        if action == Action::Expire && !is_expired {
+            outcome.is_lost = true;
+            return outcome;
+        }
+        // The metrics recognize an outcome by the order of the job's other keys, so this deletion precedes them.
+        if run.is_some() {
+            plan.txn.success.push(delete(&keys.key(Dir::Run, &job.id)));
+        }
+        let disposition = match (action, run) {
+            (Action::Acknowledge, _) => {
+                self.complete(view, index, &job, plan);
+                Disposition::Ack
             }
-            Action::Return => {
-                plan.txn.success.extend(job.release(keys).success);
-                // The key's version counts abandoned attempts, and a return must not erase the earlier one.
-                if job.abandoned() > 0 {
-                    let attempt = keys.key(Dir::Attempt, &job.id);
-                    plan.txn.success.push(put(&attempt, Bytes::new(), 0));
-                }
+            (Action::Expire, Some(run)) => {
+                let limit = Duration::from_millis(run.time_limit_ms.into());
+                let failure = QueueFinish {
+                    reason: format!("exceeded its time limit of {limit:?}"),
+                    attempts: run.attempts,
+                    ..QueueFinish::default()
+                };
+                self.fail(view, &failure, &job, index, &mut outcome)
+            }
+            (Action::Fail, _) => self.fail(view, finish, &job, index, &mut outcome),
+            _ => {
+                self.release(view, finish, job, plan);
                 plan.txn.success.extend(results(finish));
                 return outcome;
             }
         };
         self.dispose(view, job, disposition, results(finish).collect(), plan);
         outcome
+    }
+
+    fn fail(
+        &self,
+        view: &impl View,
+        failure: &QueueFinish,
+        job: &HeldJob,
+        index: usize,
+        outcome: &mut QueueFinished,
+    ) -> Disposition {
+        let (policy, now) = (with_attempts(view, failure.attempts), self.step.now);
+        // A worker dead-letters a job at once by allowing one attempt, whatever the job's own limit.
+        let is_fatal = failure.attempts == 1 && failure.action() == Action::Fail;
+        outcome.is_dead = is_fatal || job.is_last_attempt(policy.attempts);
+        let mut disposition = if outcome.is_dead {
+            job.dead_letter(&failure.reason, now)
+        } else {
+            let backoff = || policy.retry_ms(job.attempt, self.random(index));
+            outcome.retry_ms = failure.retry_ms.unwrap_or_else(backoff);
+            job.retry(&failure.reason, now.saturating_add(outcome.retry_ms))
+        };
+        if let Some(metadata) = disposition.metadata_mut() {
+            metadata.options.crashes = 0;
+            self.record_failure(view, metadata, &job.id, &failure.stack_trace);
+        }
+        disposition
+    }
+
+    /// Adds the failure that `metadata` has just counted to the job's history.
+    pub(super) fn record_failure(
+        &self,
+        view: &impl View,
+        metadata: &mut JobMetadata,
+        id: &str,
+        stack_trace: &str,
+    ) {
+        if self.step.has_job_options {
+            metadata.options.record(pb::JobFailure {
+                attempt: metadata.failures,
+                error: metadata.error.clone().unwrap_or_default(),
+                stack_trace: stack_trace.to_owned(),
+                failed_ms: self.step.now,
+                worker: self.label(view, Dir::Attempt, id),
+            });
+        }
+    }
+
+    /// Returns the worker's label in a job's claim or attempt key.
+    pub(super) fn label(&self, view: &impl View, dir: Dir, id: &str) -> String {
+        let label = view.value(&self.keys.key(dir, id)).unwrap_or_default();
+        String::from_utf8_lossy(&label).into_owned()
+    }
+
+    /// Ends a claim without counting the attempt.
+    fn release(&self, view: &impl View, finish: &QueueFinish, mut job: HeldJob, plan: &mut Plan) {
+        if let Some(delay) = finish.retry_ms.filter(|_| self.step.has_job_options) {
+            job.metadata.options.crashes = 0;
+            return self.delay(view, job, self.step.now.saturating_add(delay), plan);
+        }
+        plan.txn.success.extend(job.release(&self.keys).success);
+        // The key's version counts abandoned attempts, and a return must not erase the earlier one.
+        if job.abandoned() > 0 {
+            let attempt = self.keys.key(Dir::Attempt, &job.id);
+            plan.txn.success.push(put(&attempt, Bytes::new(), 0));
+        }
+    }
+
+    /// Adds the operations that delay a job without counting the attempt.
+    pub(super) fn delay(&self, view: &impl View, job: HeldJob, due: u64, plan: &mut Plan) {
+        let metadata = JobMetadata {
+            failures: job.attempt - 1,
+            ..job.metadata.clone()
+        };
+        let (start, unclaim) = (plan.txn.success.len(), 1 + usize::from(job.has_attempt_key));
+        self.dispose(
+            view,
+            job,
+            Disposition::Retry(due, metadata),
+            Vec::new(),
+            plan,
+        );
+        // The metrics would count a failure if the claim were deleted before the entry.
+        plan.txn.success[start..].rotate_left(unclaim);
     }
 
     /// Adds the operations that delete, delay or dead-letter a job.
@@ -127,6 +228,7 @@ impl Planner<'_> {
         {
             *payload = view.value(&keys.key(Dir::Job, &job.id)).unwrap_or_default();
         }
+        let dedup_ops = self.dedup_ops(view, &mut job, &disposition);
         let mut finish = Finish::new(job, disposition, results);
         if let Some(group) = finish.group() {
             let members = view.oldest(&keys.key(Dir::Group, group), 2).into_iter();
@@ -137,6 +239,27 @@ impl Planner<'_> {
             plan.txn.compare.extend(finish.successor_unchanged());
         }
         super::append(&mut plan.txn.success, finish.unguarded_ops(keys));
+        plan.txn.success.extend(dedup_ops);
+    }
+
+    /// Returns the operations on a job's deduplication key and successor. Removes the key from `job` if another job has it.
+    fn dedup_ops(&self, view: &impl View, job: &mut HeldJob, to: &Disposition) -> Vec<RequestOp> {
+        let key = job
+            .metadata
+            .key
+            .as_ref()
+            .filter(|_| self.step.has_job_options);
+        let Some((key, holder)) = key.and_then(|key| Some((key, self.holder(view, key)?))) else {
+            return Vec::new();
+        };
+        match (holder.id == job.id, matches!(to, Disposition::Retry(..))) {
+            (true, true) => vec![self.hold(key, &job.id)],
+            (true, false) | (false, true) => Vec::new(),
+            (false, false) => {
+                job.metadata.key = None;
+                self.unblock(view, &holder, &job.id)
+            }
+        }
     }
 }
 

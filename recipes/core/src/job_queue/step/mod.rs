@@ -6,19 +6,26 @@
 //!
 //! **Every member runs this code when it applies an entry.** A change to the operations or the result of a plan therefore needs a
 //! new feature level. That includes the rules that the planner shares with portable clients: keys, ids, metadata, policy and
-//! backoff. A golden test in the state machine pins them.
+//! backoff. A golden test in the state machine pins them. The rules of feature level 14 apply only to a step that has
+//! `has_job_options`, which is never guarded.
 
 mod claim;
+mod completion;
+mod dedup;
 mod finish;
 mod push;
+mod rate;
+mod run;
 mod view;
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{QueueClaim, QueueDelivery, QueueStep, QueueStepResult};
+use baton_proto::log::{QueueClaim, QueueDelivery, QueueFinish, QueueStep, QueueStepResult};
 
 pub use claim::{Outlook, PROMOTE_MAX, delivered, outlook};
+pub use completion::Completion;
 pub use push::{push_op, pushed};
+pub use run::run_of;
 pub use view::{View, len};
 
 use super::keys::Keys;
@@ -49,9 +56,22 @@ pub struct Plan {
     pub txn: TxnRequest,
     /// Positions in `txn.success` at which a new revision must begin. Always empty for a [guarded](Planner::guarded) planner.
     pub breaks: Vec<usize>,
+    /// The acknowledged jobs that have follow-ups or are retained. The executor completes them after the transaction.
+    pub completions: Vec<Completion>,
     /// This plan's part of the result, without fencing tokens.
     result: QueueStepResult,
     next: Phase,
+}
+
+impl Plan {
+    /// Number of jobs that the plan acknowledges or dead-letters, given that it is the plan that finishes those of `step`.
+    pub fn ended(&self, step: &QueueStep) -> u64 {
+        let finished = step.finish.iter().zip(&self.result.finished);
+        let ended = finished.filter(|(finish, it)| {
+            it.is_dead || !it.is_lost && finish.action() == Action::Acknowledge
+        });
+        ended.count() as u64
+    }
 }
 
 /// The progress of one step.
@@ -60,6 +80,7 @@ pub struct Planner<'a> {
     step: &'a QueueStep,
     keys: Keys,
     is_guarded: bool,
+    checks_capacity: bool,
     skip: usize,
     phase: Phase,
     result: QueueStepResult,
@@ -83,6 +104,7 @@ impl<'a> Planner<'a> {
             step,
             keys,
             is_guarded: false,
+            checks_capacity: true,
             skip: 0,
             phase,
             result: QueueStepResult::default(),
@@ -99,6 +121,23 @@ impl<'a> Planner<'a> {
             is_guarded: true,
             ..Self::new(step)?
         })
+    }
+
+    /// Returns a planner for the follow-ups of an acknowledgement. The caller checks the queue's capacity beforehand, because the
+    /// push must not be refused once the job is acknowledged.
+    ///
+    /// # Errors
+    /// The step is invalid.
+    pub fn for_follow_ups(step: &'a QueueStep) -> Result<Self, InvalidStep> {
+        Ok(Self {
+            checks_capacity: false,
+            ..Self::new(step)?
+        })
+    }
+
+    /// Whether the rules of feature level 14 apply.
+    pub fn has_job_options(&self) -> bool {
+        self.step.has_job_options
     }
 
     /// Makes claims skip up to `jobs` available jobs, to avoid conflicts with concurrent guarded steps.
@@ -187,10 +226,34 @@ fn validate(step: &QueueStep) -> Result<(), InvalidStep> {
         "a result has no key"
     } else if step.claims.iter().any(|claim| claim.lease == 0) {
         "a claim has no lease"
+    } else if !follow_ups(step).all(is_valid_follow_up) {
+        "a follow-up is invalid"
     } else {
         return Ok(());
     };
     Err(InvalidStep(broken))
+}
+
+fn is_valid_follow_up(step: &QueueStep) -> bool {
+    let only_pushes = !step.push.is_empty() && step.finish.is_empty() && step.claims.is_empty();
+    only_pushes && Planner::new(step).is_ok()
+}
+
+/// Returns the follow-ups of all acknowledgements of a step.
+pub fn follow_ups(step: &QueueStep) -> impl Iterator<Item = &QueueStep> {
+    step.finish.iter().flat_map(|finish| &finish.follow_ups)
+}
+
+/// Whether a step would lose part of its meaning without `has_job_options`. Stack traces, outputs and the options of claims do
+/// not count, because their callers work without them.
+pub fn needs_job_options(step: &QueueStep) -> bool {
+    let is_new = |finish: &QueueFinish| match finish.action() {
+        Action::Acknowledge => !finish.follow_ups.is_empty(),
+        Action::Fail => false,
+        Action::Return => finish.retry_ms.is_some(),
+        Action::Expire | Action::Start | Action::Progress | Action::Extend => true,
+    };
+    step.push.iter().any(push::has_options) || step.finish.iter().any(is_new)
 }
 
 fn merge(result: &mut QueueStepResult, part: QueueStepResult) {
@@ -238,8 +301,9 @@ pub fn stored_bytes(step: &QueueStep, pair_overhead: u64) -> u64 {
     const KEY_BYTES: usize = 64;
     let pair = |bytes: usize| pair_overhead + (KEY_BYTES + step.queue.len() + bytes) as u64;
     let pushes = step.push.iter().map(|job| {
-        let metadata = job.group.len() + job.key.len();
-        let is_plain = metadata == 0 && job.due == 0;
+        let headers = job.headers.iter().map(|it| it.0.len() + it.1.len());
+        let metadata = job.group.len() + job.key.len() + headers.sum::<usize>();
+        let is_plain = metadata == 0 && job.due == 0 && !push::has_options(job);
         pair(job.payload.len()) + if is_plain { 0 } else { 2 * pair(metadata) }
     });
     let results = step.finish.iter().flat_map(|finish| &finish.results);
@@ -247,9 +311,13 @@ pub fn stored_bytes(step: &QueueStep, pair_overhead: u64) -> u64 {
     let failures = step
         .finish
         .iter()
-        .filter(|finish| finish.action() == Action::Fail);
-    let failures = failures.map(|finish| pair(finish.reason.len()));
+        .filter(|finish| matches!(finish.action(), Action::Fail | Action::Progress));
+    let failures = failures.map(|finish| pair(finish.reason.len() + finish.stack_trace.len()));
+    let outputs = step.finish.iter().filter_map(|it| it.output.as_ref());
+    let outputs = outputs.map(|output| pair(output.len()));
+    let follow_ups = follow_ups(step).map(|step| stored_bytes(step, pair_overhead));
     let claims = step.claims.iter().filter(|claim| claim.waiter == 0);
     let claims = claims.map(|claim| 2 * pair(claim.label.len()));
-    pushes.chain(results).chain(failures).chain(claims).sum()
+    let finishes = results.chain(failures).chain(outputs).chain(follow_ups);
+    pushes.chain(finishes).chain(claims).sum()
 }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueDuplicate, QueuePush, QueueStep, QueueStepResult};
-use baton_proto::v1 as pb;
+use baton_proto::v1::{self as pb, OnDuplicate};
 
+use super::dedup::{DELAYED_PER_REVISION, Holder};
 use super::view::len;
 use super::{Phase, Plan, Planner, View};
-use crate::job_queue::{Dir, JobMetadata, Keys, NewJob, Policy, id};
+use crate::job_queue::{Dir, JobMetadata, JobOptions, Keys, NewJob, Policy, id};
 use crate::txn::if_created;
 
 impl From<NewJob> for QueuePush {
@@ -19,6 +20,10 @@ impl From<NewJob> for QueuePush {
             due: job.due.map_or(0, |due| due.max(1)),
             group: job.metadata.group.unwrap_or_default(),
             key: job.metadata.key.unwrap_or_default(),
+            headers: job.metadata.options.headers,
+            attempts: job.metadata.options.attempts.unwrap_or_default(),
+            time_limit_ms: job.metadata.options.time_limit_ms.unwrap_or_default(),
+            on_duplicate: job.on_duplicate.into(),
         }
     }
 }
@@ -32,17 +37,57 @@ fn new_job(job: &QueuePush) -> NewJob {
         metadata: JobMetadata {
             group: text(&job.group),
             key: text(&job.key),
+            options: JobOptions {
+                headers: job.headers.clone(),
+                attempts: (job.attempts > 0).then_some(job.attempts),
+                time_limit_ms: (job.time_limit_ms > 0).then_some(job.time_limit_ms),
+                ..JobOptions::default()
+            },
             ..JobMetadata::default()
         },
+        on_duplicate: on_duplicate(job),
     }
 }
 
-fn priority(priority: u32) -> u16 {
+fn on_duplicate(job: &QueuePush) -> OnDuplicate {
+    job.on_duplicate.try_into().unwrap_or_default()
+}
+
+pub(super) fn has_options(job: &QueuePush) -> bool {
+    !job.headers.is_empty() || (job.attempts, job.time_limit_ms, job.on_duplicate) != (0, 0, 0)
+}
+
+/// Returns the job that stands for all jobs of a step with the same key, unless they all skip duplicates: the last one that
+/// replaces, or else the first one that runs afterwards.
+fn overriding(step: &QueueStep) -> BTreeMap<&str, &QueuePush> {
+    let mut jobs = BTreeMap::new();
+    for job in &step.push {
+        match on_duplicate(job) {
+            OnDuplicate::Skip => {}
+            OnDuplicate::RunAfter => _ = jobs.entry(job.key.as_str()).or_insert(job),
+            OnDuplicate::Replace => _ = jobs.insert(job.key.as_str(), job),
+        }
+    }
+    jobs
+}
+
+/// Returns the job with the content of `other`, and the priority and group of `first`.
+fn with_content(first: &QueuePush, other: &QueuePush) -> NewJob {
+    new_job(&QueuePush {
+        priority: first.priority,
+        group: first.group.clone(),
+        due: if first.group.is_empty() { other.due } else { 0 },
+        ..other.clone()
+    })
+}
+
+pub(super) fn priority(priority: u32) -> u16 {
     u16::try_from(priority).unwrap_or(u16::MAX)
 }
 
 pub(super) fn is_valid(job: &QueuePush) -> bool {
-    job.priority <= u16::MAX.into() && (job.group.is_empty() || new_job(job).validate().is_ok())
+    job.priority <= u16::MAX.into()
+        && (job.group.is_empty() && !has_options(job) || new_job(job).validate().is_ok())
 }
 
 /// Returns the id of the job at `index` of a push of `len` jobs.
@@ -84,7 +129,7 @@ impl Planner<'_> {
             ..Plan::default()
         };
         (plan.result.now, plan.result.seed) = (step.now, step.seed);
-        if from == 0 && !self.has_room(view) {
+        if from == 0 && self.checks_capacity && !self.has_room(view) {
             plan.result.is_full = true;
             plan.next = Phase::Done;
             return plan;
@@ -92,11 +137,34 @@ impl Planner<'_> {
         let mut ids_by_key: BTreeMap<&str, String> = BTreeMap::new();
         // The number of breaks before each group's latest job, and that job's priority.
         let mut groups: BTreeMap<&str, (usize, u32)> = BTreeMap::new();
+        let (overriding, mut delayed) = (overriding(step), 0);
         for (index, job) in step.push.iter().enumerate().skip(from) {
             let id = id_in(step, index);
+            let other = overriding.get(job.key.as_str());
+            let mode = other.map_or(OnDuplicate::Skip, |other| on_duplicate(other));
+            let mut predecessor = None;
             if !job.key.is_empty() {
-                let existing = ids_by_key.get(job.key.as_str()).cloned();
-                if let Some(id) = existing.or_else(|| self.holder_of(view, &job.key, &mut plan)) {
+                let existing = match ids_by_key.get(job.key.as_str()) {
+                    Some(id) => Some(id.clone()),
+                    None => {
+                        self.limit_delayed(job, mode, &mut delayed, &mut plan);
+                        let holder = self.guarded_holder(view, &job.key, &mut plan);
+                        match (holder, other) {
+                            (Some(holder), Some(_)) if self.is_claimed(view, &holder) => {
+                                predecessor = Some(holder);
+                                None
+                            }
+                            (Some(holder), Some(other)) if mode == OnDuplicate::Replace => {
+                                let ops = self.replace(view, &holder, new_job(other));
+                                plan.txn.success.extend(ops);
+                                ids_by_key.insert(&job.key, holder.id.clone());
+                                Some(holder.id)
+                            }
+                            (holder, _) => holder.map(|holder| holder.id),
+                        }
+                    }
+                };
+                if let Some(id) = existing {
                     let index = index as u32;
                     plan.result.duplicates.push(QueueDuplicate { index, id });
                     continue;
@@ -117,24 +185,61 @@ impl Planner<'_> {
             if !job.group.is_empty() {
                 groups.insert(&job.group, (plan.breaks.len(), job.priority));
             }
-            let push = new_job(job).push(&self.keys, &id, previous.is_some());
-            plan.txn.success.push(push);
+            let other = other.filter(|_| predecessor.is_some() || mode == OnDuplicate::Replace);
+            let mut new = other.map_or_else(|| new_job(job), |other| with_content(job, other));
+            let (ops, is_blocked) = (&mut plan.txn.success, previous.is_some());
+            match predecessor {
+                Some(holder) => {
+                    self.succeed(view, &mut new, holder);
+                    ops.extend(new.create(&self.keys, &id, is_blocked));
+                    ops.push(self.hold(&job.key, &id));
+                }
+                None => ops.push(new.push(&self.keys, &id, is_blocked)),
+            }
         }
         plan
     }
 
-    /// Returns the id of the stored job that has a deduplication key.
-    fn holder_of(&self, view: &impl View, key: &str, plan: &mut Plan) -> Option<String> {
-        let key = self.keys.key(Dir::Dedup, key);
-        let found = view.pair(key.clone());
-        if self.is_guarded {
-            let created = found.as_ref().map_or(0, |pair| pair.create_revision);
-            plan.txn.compare.push(if_created(&key, created));
+    /// Begins a new revision if the current one may be full of delayed jobs with a deduplication key.
+    fn limit_delayed(
+        &self,
+        job: &QueuePush,
+        mode: OnDuplicate,
+        delayed: &mut usize,
+        plan: &mut Plan,
+    ) {
+        if self.step.has_job_options && (job.due > 0 || mode != OnDuplicate::Skip) {
+            *delayed += 1;
+            if delayed.is_multiple_of(DELAYED_PER_REVISION) {
+                plan.breaks.push(plan.txn.success.len());
+            }
         }
-        Some(String::from_utf8_lossy(&found?.value).into_owned())
     }
 
-    /// Whether all jobs fit into the queue. Duplicates need no room.
+    /// Returns the stored job that has a deduplication key. A guarded plan fails if that changes.
+    fn guarded_holder(&self, view: &impl View, key: &str, plan: &mut Plan) -> Option<Holder> {
+        if self.is_guarded {
+            let key = self.keys.key(Dir::Dedup, key);
+            let created = view.find(&key).map_or(0, |pair| pair.create_revision);
+            plan.txn.compare.push(if_created(&key, created));
+        }
+        self.holder(view, key)
+    }
+
+    /// Returns the number of jobs that the step adds to the queue. Duplicates do not count.
+    pub fn added(&self, view: &impl View) -> u64 {
+        let (overriding, mut seen) = (overriding(self.step), BTreeSet::new());
+        let is_new = |key: &str| match self.holder(view, key) {
+            Some(holder) => overriding.contains_key(key) && self.is_claimed(view, &holder),
+            None => true,
+        };
+        let jobs = self.step.push.iter();
+        let new =
+            jobs.filter(|job| job.key.is_empty() || seen.insert(&job.key) && is_new(&job.key));
+        new.count() as u64
+    }
+
+    /// Whether all jobs fit into the queue.
     fn has_room(&self, view: &impl View) -> bool {
         let policy = view.policy().with_overrides(Policy {
             capacity: (self.step.capacity > 0).then_some(self.step.capacity),
@@ -143,12 +248,7 @@ impl Planner<'_> {
         let Some(capacity) = policy.capacity else {
             return true;
         };
-        let mut seen = BTreeSet::new();
-        let is_stored = |key: &str| view.find(&self.keys.key(Dir::Dedup, key)).is_some();
-        let jobs = self.step.push.iter();
-        let new =
-            jobs.filter(|job| job.key.is_empty() || seen.insert(&job.key) && !is_stored(&job.key));
-        let new = new.count() as u64;
+        let new = self.added(view);
         new == 0 || len(view).saturating_add(new) <= capacity
     }
 }

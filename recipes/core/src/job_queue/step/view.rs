@@ -3,12 +3,18 @@
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
-use crate::job_queue::{Candidate, Dir, Policy};
+use crate::job_queue::{Candidate, Dir, JobMetadata, Policy};
 
 /// The current state of one queue. All results must be the same on every member.
 pub trait View {
     /// Revision of the store.
     fn revision(&self) -> i64;
+
+    /// Whether the rules of feature level 14 apply. Otherwise the options of jobs and policies are invisible.
+    fn has_job_options(&self) -> bool;
+
+    /// Whether [`Dir::Run`] has a key. It saves most queues a lookup per job.
+    fn has_runs(&self) -> bool;
 
     /// The queue's stored policy.
     fn policy(&self) -> Policy;
@@ -34,6 +40,9 @@ pub trait View {
     /// Returns the first `limit` keys under `name` and a `/`, by create revision and then by key.
     fn oldest(&self, name: &[u8], limit: usize) -> Vec<Bytes>;
 
+    /// Returns the keys in [`Dir::Later`] that were created at `revision`, in key order.
+    fn delayed_at(&self, revision: i64) -> impl Iterator<Item = Bytes>;
+
     /// Returns the unclaimed jobs in delivery order.
     fn available(&self) -> impl Iterator<Item = Candidate>;
 
@@ -44,6 +53,15 @@ pub trait View {
             value: self.value(&key)?,
             key,
             ..found
+        })
+    }
+
+    /// Returns the metadata in a job's entry.
+    fn metadata(&self, key: &[u8]) -> Option<JobMetadata> {
+        let value = self.value(key)?;
+        Some(match self.has_job_options() {
+            true => JobMetadata::decode(&value),
+            false => JobMetadata::decode_without_options(&value),
         })
     }
 }

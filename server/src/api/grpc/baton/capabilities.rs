@@ -5,20 +5,21 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 
 use crate::base::feature_level::{
-    self, WITH_CALLS, WITH_GUARDS, WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSION_PRIORITIES,
-    WITH_SESSIONS,
+    self, WITH_CALLS, WITH_GUARDS, WITH_JOB_OPTIONS, WITH_QUEUE_STEPS, WITH_QUOTAS,
+    WITH_SESSION_PRIORITIES, WITH_SESSIONS,
 };
 use crate::config::BATON_VERSION;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 
 /// Each feature, in alphabetical order, with the cluster feature level that it needs. 0 means that it depends only on this member.
-const FEATURES: [(&str, u32); 17] = [
+const FEATURES: [(&str, u32); 18] = [
     ("client-renewed-claims", WITH_QUEUE_STEPS),
     ("error-reasons", 0),
     ("field-validation", 0),
     ("hold-history", WITH_GUARDS),
     ("inspection", 0),
+    ("job-options", WITH_JOB_OPTIONS),
     ("keep-on-disconnect", 0),
     ("loss-codes", 0),
     ("observe-election", 0),

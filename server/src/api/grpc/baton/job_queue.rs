@@ -5,7 +5,7 @@ use baton_proto::v1 as pb;
 use tonic::{Request, Response};
 
 use crate::coordination::Coordinator;
-use crate::coordination::job_queue::{Queue, poll, visibility};
+use crate::coordination::job_queue::{Queue, manage, poll, select, visibility};
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
 
@@ -56,6 +56,32 @@ pub(super) async fn take(
     }
 }
 
+pub(super) async fn select(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::SelectQueueRequest>,
+) -> Result<Response<pb::SelectQueueResponse>, RpcError> {
+    let end = poll_end(coordinator, &request);
+    tokio::select! {
+        biased;
+        queue = select::select(coordinator, &caller, request.into_inner()) => queue.map(Response::new),
+        error = end => Err(error),
+    }
+}
+
+pub(super) async fn wait(
+    coordinator: &Coordinator,
+    caller: Caller,
+    request: Request<pb::WaitForJobRequest>,
+) -> Result<Response<pb::JobInfo>, RpcError> {
+    let end = poll_end(coordinator, &request);
+    tokio::select! {
+        biased;
+        job = manage::wait_for_job(coordinator, &caller, request.into_inner()) => job.map(Response::new),
+        error = end => Err(error),
+    }
+}
+
 /// Resolves with the error that must end a long poll.
 fn poll_end<T>(
     coordinator: &Coordinator,
@@ -63,6 +89,24 @@ fn poll_end<T>(
 ) -> impl Future<Output = RpcError> + use<T> {
     let requires_leader = metadata::requires_leader(request.metadata());
     metadata::stream_end(coordinator.core().clone(), requires_leader)
+}
+
+pub(super) async fn start(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::StartJobRequest,
+) -> Result<pb::StartJobResponse, RpcError> {
+    let queue = Queue::new(request.queue.clone())?;
+    queue.start(coordinator, caller, request).await
+}
+
+pub(super) async fn report_progress(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ReportProgressRequest,
+) -> Result<pb::ReportProgressResponse, RpcError> {
+    let queue = Queue::new(request.queue.clone())?;
+    queue.report_progress(coordinator, caller, request).await
 }
 
 pub(super) async fn extend_session(
@@ -84,6 +128,8 @@ pub(super) async fn acknowledge(
         id: request.id,
         fencing_token: request.fencing_token,
         results: request.results,
+        output: request.output,
+        follow_ups: request.follow_ups,
     };
     let lost = queue.acknowledge(coordinator, caller, vec![job]).await?;
     match lost.is_empty() {

@@ -95,6 +95,9 @@ dispatch::service! {
     unary push_jobs(PushJobs) -> pb::PushJobsResponse = job_queue::push_all;
     raw next_jobs(NextJobs) -> pb::NextJobsResponse = job_queue::next;
     raw take_jobs(TakeJobs) -> pb::TakeJobsResponse = job_queue::take;
+    raw select_queue(SelectQueue) -> pb::SelectQueueResponse = job_queue::select;
+    unary start_job(StartJob) -> pb::StartJobResponse = job_queue::start;
+    unary report_progress(ReportProgress) -> pb::ReportProgressResponse = job_queue::report_progress;
     unary extend_job(ExtendJob) -> pb::ExtendJobResponse = visibility::extend_job;
     unary extend_jobs(ExtendJobs) -> pb::ExtendJobsResponse = job_queue::extend_session;
     unary acknowledge_job(AcknowledgeJob) -> pb::AcknowledgeJobResponse = job_queue::acknowledge;
@@ -113,6 +116,7 @@ dispatch::service! {
     unary purge_queue(PurgeQueue) -> pb::PurgeQueueResponse = manage::purge;
     unary list_jobs(ListJobs) -> pb::ListJobsResponse = manage::list_jobs;
     unary get_job(GetJob) -> pb::JobInfo = manage::get_job;
+    raw wait_for_job(WaitForJob) -> pb::JobInfo = job_queue::wait;
     unary cancel_jobs(CancelJobs) -> pb::CancelJobsResponse = manage::cancel;
     unary run_jobs_now(RunJobsNow) -> pb::RunJobsNowResponse = manage::run_now;
 

@@ -8,9 +8,11 @@ use baton_recipes_core::job_queue::manage::{self, ManageError, Reader};
 use super::age::oldest_available;
 use super::local::Local;
 use super::names::queues;
+use super::overdue;
 use crate::coordination::Coordinator;
 use crate::coordination::common::page::Filter;
 use crate::coordination::job_queue::Queue;
+use crate::coordination::job_queue::queue::now;
 use crate::rpc::error::RpcError;
 
 async fn info(
@@ -22,6 +24,10 @@ async fn info(
     let stats = info.stats.unwrap_or_default();
     if stats.free + stats.delayed > 0 {
         info.oldest_age_ms = oldest_available(coordinator, keys, stats.taken).await?;
+    }
+    if stats.taken > 0 {
+        let time_limit_ms = info.policy.and_then(|policy| policy.time_limit_ms);
+        info.overdue = overdue::count(coordinator, keys, time_limit_ms).await?;
     }
     Ok(info)
 }
@@ -85,7 +91,13 @@ pub(crate) async fn list_jobs(
 ) -> Result<pb::ListJobsResponse, RpcError> {
     let queue = Queue::new(request.queue.clone())?;
     coordinator.core().read_barrier().await?;
-    manage::jobs(&Local::new(coordinator, caller), &queue.keys, &request).await
+    manage::jobs(
+        &Local::new(coordinator, caller),
+        &queue.keys,
+        &request,
+        now(coordinator),
+    )
+    .await
 }
 
 pub(crate) async fn get_job(
@@ -95,6 +107,12 @@ pub(crate) async fn get_job(
 ) -> Result<pb::JobInfo, RpcError> {
     let queue = Queue::new(request.queue)?;
     coordinator.core().read_barrier().await?;
-    let job = manage::job(&Local::new(coordinator, caller), &queue.keys, &request.id).await?;
+    let job = manage::job(
+        &Local::new(coordinator, caller),
+        &queue.keys,
+        &request.id,
+        now(coordinator),
+    )
+    .await?;
     job.ok_or(RpcError::JobNotFound)
 }

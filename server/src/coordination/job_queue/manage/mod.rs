@@ -2,14 +2,31 @@
 
 mod age;
 mod change;
+mod deadlines;
 mod inspect;
 mod local;
 mod names;
+mod overdue;
 mod retention;
 mod settings;
+mod wait;
 
 pub(crate) use change::{cancel, discard_all, purge, revive_all, run_now};
 pub(crate) use inspect::{all_queues, get_job, get_queue, list_jobs, list_queues};
 pub(crate) use names::queues;
-pub(crate) use retention::expire_dead_jobs;
 pub(crate) use settings::{pause, resume, set_policy};
+pub(crate) use wait::wait_for_job;
+
+use crate::coordination::Coordinator;
+use crate::coordination::common::leader_task::while_leader;
+
+/// Enforces the retentions and time limits of all queues whenever this member is the leader.
+pub(crate) async fn sweep(coordinator: Coordinator) {
+    let sweeps = || async {
+        tokio::join!(
+            retention::sweep(&coordinator),
+            deadlines::sweep(&coordinator)
+        );
+    };
+    while_leader(coordinator.core(), sweeps).await;
+}

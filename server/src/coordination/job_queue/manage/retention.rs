@@ -1,16 +1,14 @@
-//! The leader's sweep that deletes dead jobs once their queue's retention has passed.
+//! The leader's sweep that deletes dead and completed jobs once their queue's retention has passed.
 
 use std::time::Duration;
 
 use baton_recipes_core::job_queue::manage::Expiry;
 use baton_recipes_core::job_queue::{Dir, Keys};
-use baton_state_machine::KeyRange;
 use tokio::time::{Instant, sleep};
 
 use super::local::Local;
-use super::names::queues;
+use super::names::{is_empty, queues};
 use crate::coordination::Coordinator;
-use crate::coordination::common::leader_task::while_leader;
 use crate::coordination::job_queue::queue::now;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
@@ -24,23 +22,21 @@ const PAUSE_FACTOR: u32 = 50;
 /// Maximum transactions per queue and round, so that one backlog does not hold up the other queues.
 const ROUND_TXNS: usize = 16;
 
-/// Sweeps all queues whenever this member is the leader.
-pub(crate) async fn expire_dead_jobs(coordinator: Coordinator) {
-    while_leader(coordinator.core(), || sweep(&coordinator)).await;
-}
-
-async fn sweep(coordinator: &Coordinator) {
+/// Runs for as long as this member is the leader.
+pub(super) async fn sweep(coordinator: &Coordinator) {
     let mut pause = PAUSE_MIN;
     loop {
         sleep(pause).await;
         let (started, mut has_backlog) = (Instant::now(), false);
         for keys in queues(coordinator.core(), None) {
             tokio::task::consume_budget().await;
-            match expire(coordinator, &keys).await {
-                Ok(has_more) => has_backlog |= has_more,
-                Err(error) => {
-                    let (queue, error) = (keys.name(), error.wire().1);
-                    tracing::debug!(queue, error, "cannot delete expired dead jobs; retrying");
+            for dir in Expiry::DIRS {
+                match expire(coordinator, &keys, dir).await {
+                    Ok(has_more) => has_backlog |= has_more,
+                    Err(error) => {
+                        let (queue, error) = (keys.name(), error.wire().1);
+                        tracing::debug!(queue, error, "cannot delete expired jobs; retrying");
+                    }
                 }
             }
         }
@@ -52,17 +48,12 @@ async fn sweep(coordinator: &Coordinator) {
 }
 
 /// Deletes some of a queue's expired jobs, and returns whether more may remain.
-async fn expire(coordinator: &Coordinator, keys: &Keys) -> Result<bool, RpcError> {
-    let (core, dead) = (coordinator.core(), keys.all(Dir::Dead));
-    if core
-        .state()
-        .read()
-        .count_keys(&KeyRange::new(dead.key, dead.range_end))
-        == 0
-    {
+async fn expire(coordinator: &Coordinator, keys: &Keys, dir: Dir) -> Result<bool, RpcError> {
+    let core = coordinator.core();
+    if is_empty(core, keys, dir) {
         return Ok(false);
     }
-    let (local, mut expiry) = (Local::internal(coordinator), Expiry::new(keys.clone()));
+    let (local, mut expiry) = (Local::internal(coordinator), Expiry::new(keys.clone(), dir));
     for _ in 0..ROUND_TXNS {
         let Some(txn) = expiry.next(&local, now(coordinator)).await? else {
             return Ok(false);

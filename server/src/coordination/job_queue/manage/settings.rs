@@ -9,6 +9,7 @@ use super::local::Local;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
 use crate::coordination::job_queue::Queue;
+use crate::coordination::job_queue::step::has_job_options;
 use crate::rpc::error::RpcError;
 
 pub(crate) async fn set_policy(
@@ -22,6 +23,9 @@ pub(crate) async fn set_policy(
         let why =
             "the request changes nothing: put the settings in `policy`, or pass `unset` or `reset`";
         return Err(RpcError::InvalidQueueRequest(why.into()));
+    }
+    if changes != changes.without_job_options() && !has_job_options(coordinator) {
+        return Err(RpcError::MembersTooOld);
     }
     if let Some(limit) = changes.time_limit_ms {
         coordinator.rpc.check_hold_ttl("time_limit_ms", limit)?;
@@ -39,7 +43,7 @@ pub(crate) async fn set_policy(
             let response = pb::SetQueuePolicyResponse {
                 policy: Some(policy.into()),
             };
-            let txn = manage::set_policy(&queue.keys, policy, revision);
+            let txn = manage::set_policy(&queue.keys, stored, policy, revision);
             if coordinator
                 .rpc
                 .write(&with_note(caller, &response), txn)

@@ -131,6 +131,7 @@ impl Worker {
                     group: GROUP.to_owned(),
                     session: self.session,
                     shards: batch.to_vec(),
+                    ..pb::ReleaseShardsRequest::default()
                 };
                 let released = self.connection.call_and_discard(RELEASE_SHARDS, &request);
                 released.await.context("cannot release shards")?;
