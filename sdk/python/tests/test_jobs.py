@@ -46,6 +46,15 @@ def test_push_options(client, name):
     assert jobs.stats() == baton.QueueStats(available=2, claimed=0, delayed=1, blocked=1, dead=0, idle_workers=0)
 
 
+def test_bulk_push_above_the_request_limit_reports_the_parts_before_a_failure(client, name):
+    jobs = client.queue(name)
+    jobs.set_policy(baton.QueuePolicy(capacity=25))
+    with pytest.raises(baton.QueueFull, match="pushed the first 24 of 30 jobs") as raised:
+        jobs.push_many([bytes(100_000)] * 30)
+    ids = [job.id for job in raised.value.pushed]
+    assert (len(ids), jobs.stats().available, sorted(set(ids))) == (24, 24, ids)
+
+
 def test_policy_is_merged_and_its_capacity_enforced(client, name):
     jobs = client.queue(name)
     jobs.set_policy(baton.QueuePolicy(backoff=0.25))

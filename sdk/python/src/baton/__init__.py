@@ -3,7 +3,8 @@
 from . import aio
 from ._core.config import Options
 from ._threaded.client import Client
-from ._threaded.jobs import Job, Queue, Worker
+from ._threaded.handler import Job
+from ._threaded.jobs import Queue, Worker
 from ._threaded.locks import Candidate, Election, Hold, Lock, Once, ReadWriteLock, Semaphore
 from ._threaded.recipes import (
     Barrier,

@@ -2,9 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .records import Pushed
+
 
 class BatonError(Exception):
     """Base class of all errors. `reason` is the server's `Error.Reason`, or empty if the client raised the error."""
+
+    pushed: Sequence[Pushed] = ()
+    """For an error of `push_many`, the results of the leading jobs that are known to be enqueued."""
 
     def __init__(self, message: str, reason: str = "") -> None:
         super().__init__(message)

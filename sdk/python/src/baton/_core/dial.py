@@ -23,6 +23,11 @@ Address = tuple[Any, ...]
 _sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 
+def keep_from_forks(sock: socket.socket) -> None:
+    """Keeps a forked child from holding the socket's connection open."""
+    _sockets.add(sock)
+
+
 def _detach_sockets() -> None:
     """Drops a forked child's share of the connections. The descriptors stay valid for the objects that own them."""
     with open(os.devnull, "rb") as null:
@@ -70,7 +75,7 @@ class Dialer:
         self, address: Address, endpoint: Endpoint, context: ssl.SSLContext | None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         sock = socket.socket(address[0])
-        _sockets.add(sock)
+        keep_from_forks(sock)
         try:
             sock.setblocking(False)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

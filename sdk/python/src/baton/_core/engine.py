@@ -15,6 +15,7 @@ from . import wire
 from .config import Config, default_label
 from .log import log
 from .observers import Observers
+from .pacing import Pacer
 from .session import CLEANUP_TIMEOUT, Enclosure, Entry, Session, Tenure
 from .timing import Interrupted, Signal, backoff, now, wait_any
 from .transport import Request, Transport, request_id
@@ -34,6 +35,7 @@ class Engine:
         self.config = config
         self.observers = observers
         self.transport = Transport(config)
+        self.pacer = Pacer(self.transport)
         # close() first stops workers, candidates and waiters, and after the running work everything else.
         self.stopping = Signal()
         self.closed = Signal()

@@ -50,9 +50,11 @@ class Tenure:
         # The end of the maximum hold time or of the job's time limit, and the loss that follows.
         self.expiry = math.inf
         self._overdue: Lost | None = None
+        self._slack = 0.0
 
-    def limit(self, seconds: float, overdue: Lost) -> None:
-        self._overdue, self.expiry = overdue, now() + seconds
+    def limit(self, seconds: float, overdue: Lost, *, slack: float = 0) -> None:
+        """Sets the expiry. For `slack` seconds after it, the owner can still postpone it or call `lose`."""
+        self._overdue, self.expiry, self._slack = overdue, now() + seconds, slack
 
     def depend_on(self, tenures: Iterable[Tenure]) -> None:
         self._enclosure = Enclosure(tenures)
@@ -76,7 +78,7 @@ class Tenure:
     def loss(self) -> Lost | None:
         if self._loss or self.ended:
             return self._loss
-        overdue = self._overdue if self._overdue and now() >= self.expiry else None
+        overdue = self._overdue if self._overdue and now() >= self.expiry + self._slack else None
         return self.session.error() or self._enclosure.loss() or overdue
 
     def deadline(self) -> float:
@@ -314,10 +316,15 @@ class Session:
 
     def _extend(self, sent: float, response: Json) -> float:
         """Applies the response to an attempt to open or renew, and returns the safe time."""
+        safe = self.move_deadline(sent, response)
+        self._extended._pulse()
+        return safe
+
+    def move_deadline(self, sent: float, response: Json) -> float:
+        """Like `_extend`, but may be called from any thread: a race can only leave the earlier deadline."""
         safe = min(int(response.get("safe_ms", 0)) / 1000, self._max_safe)
         self._deadline = max(self._deadline, sent + safe)
         self._at_risk = max(self._at_risk, sent + safe / 2)
-        self._extended._pulse()
         return safe
 
     def end(self, error: Lost) -> None:

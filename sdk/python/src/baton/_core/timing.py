@@ -16,6 +16,9 @@ from .log import log
 
 T = TypeVar("T")
 
+# A timer that fires this late means that the event loop was blocked, or waited for the GIL.
+_STALL = 0.05
+
 
 def now() -> float:
     """Reads a monotonic clock that keeps running while the system is suspended."""
@@ -131,6 +134,9 @@ async def race(work: Coroutine[Any, Any, T], deadline: float, *signals: Signal) 
     task.add_done_callback(lambda _: task.cancelled() or task.exception())
     try:
         signalled = await wait_any(deadline, task, *signals)
+        if not signalled and now() - deadline > _STALL:
+            # The response may have arrived in time, and not have been read yet.
+            signalled = await wait_any(now() + _STALL, task, *signals)
     finally:
         if task.cancel():
             await wait_any(math.inf, task)

@@ -185,6 +185,10 @@ class Transport:
         """Returns whether a member has just responded to a short call."""
         return now() - self._short.responded < ATTEMPT_TIMEOUT
 
+    def has_short_calls(self) -> bool:
+        """Returns whether any call other than a long poll or a stream is in progress."""
+        return bool(self._short.calls or self._urgent.calls)
+
     def describe_failures(self) -> str:
         return "; ".join(f"{each}: {self._failures.get(each, 'no response')}" for each in self._config.endpoints)
 

@@ -39,6 +39,11 @@ def error_for(reason: str, message: str) -> errors.BatonError | None:
     return _ERRORS[reason](message, reason) if reason in _ERRORS else None
 
 
+def is_refusal(error: errors.BatonError) -> bool:
+    """Returns whether an error is the server's definite response, which a retry would not change."""
+    return isinstance(error, errors.Lost) or error.reason in _ERRORS
+
+
 def loss(lost: Json) -> errors.Lost:
     return errors.Lost(lost.get("reason", "the hold was lost"), lost.get("code", "CODE_UNSPECIFIED"))
 

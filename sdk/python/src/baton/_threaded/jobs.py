@@ -1,9 +1,7 @@
-"""Job queues, and workers whose handlers run in threads."""
+"""Job queues, and workers whose handlers run in threads or child processes."""
 
 from __future__ import annotations
 
-import asyncio
-import contextvars
 import functools
 import inspect
 import threading
@@ -12,47 +10,47 @@ from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core import wire
-from .._core.timing import uncancellable
-from ..aio._worker import BaseJob, WorkerOptions
-from ..errors import Invalid, JobFailed
+from ..aio._worker import WorkerOptions
+from ..errors import Invalid
 from ..records import DeadJob, Missed, NewJob, Overlap, Payload, Pushed, QueuePolicy, QueueStats, Schedule
-from .runner import Runner, Signal, Threads
+from .handler import HandlerThreads, Job
+from .processes import Processes
+from .runner import Runner
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
-class Job(BaseJob):
-    """A claimed job. A long handler should call `check` regularly."""
-
-    def __init__(self, run: Runner, inner: aio.Job) -> None:
-        super().__init__(inner._message, inner._claim)
-        self._run = run
-        self._results = inner._results
-        self.lost: Signal = Signal(inner.lost)
-        """Fires when the handler should stop. A handler gives up by raising, because returning acknowledges."""
-
-    def on_lost(self, callback: Callable[[], object]) -> None:
-        """Calls `callback` when `lost` fires. A client's callbacks share one thread."""
-        self._run.when(self._claim.lost, callback)
-
-
 class Worker:
-    """Claims jobs in the background and runs a handler for each, in at most `concurrency` threads."""
+    """Claims jobs in the background and runs a handler for each, in at most `concurrency` threads or processes."""
 
-    def __init__(self, run: Runner, queue: aio.Queue, handler: Callable[[Job], object], options: WorkerOptions) -> None:
+    def __init__(
+        self,
+        run: Runner,
+        queue: aio.Queue,
+        handler: Callable[[Job], object],
+        options: WorkerOptions,
+        processes: bool = False,
+    ) -> None:
         if not callable(handler) or inspect.iscoroutinefunction(handler):
             raise Invalid(f"invalid handler {handler!r}: expected a plain function; use baton.aio for coroutines")
         loop = run.loop
         if on_error := options.get("on_error"):
             options["on_error"] = lambda error: loop.callbacks.submit(lambda: on_error(error))
         self._run = run
-        self._handler = handler
-        self._inner = queue.worker(self._dispatch, **options)
-        self._threads = threads = Threads("baton-worker", self._inner._concurrency)
+        self._threads = threads = HandlerThreads(run, queue._engine, handler)
+        pool = Processes(handler) if processes else None
+        self._inner = aio.Worker(queue._engine, queue._name, (pool or threads).dispatch, options, pool)
+        if self._inner._stop_on_signals:
+            self._inner._subscribe_to_signals(loop.post)
+        threads.limit = self._inner._concurrency
         self._inner._finished._subscribe(threads.shut_down)
         loop.pools.add(threads)
-        run.start(self._inner, self._inner.stop)
+        try:
+            run.start(self._inner, self._inner.stop)
+        except BaseException:
+            self._restore_signals()
+            raise
 
     def __enter__(self) -> Worker:
         return self
@@ -74,32 +72,16 @@ class Worker:
         if self._run.clean_up(stop):
             self._threads.join()
             self._run.loop.pools.discard(self._threads)
+            self._restore_signals()
 
     def wait(self) -> None:
         """Waits until the worker has stopped. Raises the error that stopped it, such as `Denied`."""
         self._run(self._inner.wait)
 
-    async def _dispatch(self, job: aio.Job) -> None:
-        loop = asyncio.get_running_loop()
-        outcome: asyncio.Future[BaseException | None] = loop.create_future()
-        context = contextvars.copy_context()
-        self._threads.submit(lambda: loop.call_soon_threadsafe(outcome.set_result, context.run(self._call, job)))
-        # A thread cannot be cancelled, and the job stays claimed until the handler has returned.
-        raised = await uncancellable(outcome)
-        if isinstance(raised, Exception):
-            raise raised
-        if raised:
-            raise JobFailed(f"the handler raised {raised!r}") from raised
-
-    def _call(self, job: aio.Job) -> BaseException | None:
-        try:
-            result = self._handler(Job(self._run, job))
-        except BaseException as raised:
-            return raised
-        if inspect.iscoroutine(result):
-            result.close()
-            return Invalid("the handler returned a coroutine: use baton.aio")
-        return None
+    def _restore_signals(self) -> None:
+        # The worker unsubscribes when it ends, but on a thread that cannot change signal handlers.
+        if self._inner._unsubscribe:
+            self._inner._unsubscribe()
 
 
 class Queue:
@@ -120,7 +102,10 @@ class Queue:
         return self._run(lambda: self._inner.push(payload, priority=priority, delay=delay, group=group, key=key))
 
     def push_many(self, jobs: Iterable[NewJob | Payload]) -> list[Pushed]:
-        """Enqueues several jobs in order, in one request."""
+        """Enqueues any number of jobs in order.
+
+        A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
+        """
         # A generator is application code, so it must not run on the thread that renews the session.
         listed = wire.many("jobs", jobs)
         return self._run(lambda: self._inner.push_many(listed))
@@ -183,12 +168,20 @@ class Queue:
         """Returns all schedules of the queue with their status."""
         return self._run(self._inner.schedules)
 
-    def worker(self, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]) -> Worker:
-        """Starts a worker in the background."""
-        return Worker(self._run, self._inner, handler, options)
+    def worker(
+        self, handler: Callable[[Job], object], *, processes: bool = False, **options: Unpack[WorkerOptions]
+    ) -> Worker:
+        """Starts a worker in the background.
 
-    def work(self, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]) -> None:
+        With `processes`, handlers run in child processes, which are killed at the time limit. The handler must then be
+        picklable, such as a function at the top level of a module.
+        """
+        return Worker(self._run, self._inner, handler, options, processes)
+
+    def work(
+        self, handler: Callable[[Job], object], *, processes: bool = False, **options: Unpack[WorkerOptions]
+    ) -> None:
         """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
-        with self.worker(handler, **options) as worker:
+        with self.worker(handler, processes=processes, **options) as worker:
             worker.wait()
         self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import os
 import queue
-import selectors
 import sys
 import threading
 import weakref
@@ -20,7 +19,7 @@ from typing import Generic, TypeVar
 from .._core import timing, wire
 from .._core.log import log
 from ..errors import Closed
-from . import green
+from . import gil, green
 
 T = TypeVar("T")
 
@@ -56,7 +55,7 @@ class Threads:
 
     def __init__(self, name: str, limit: int) -> None:
         self._name = name
-        self._limit = limit
+        self.limit = limit
         self._threads: list[threading.Thread] = []
         # eventlet does not patch SimpleQueue.
         self._queue: queue.Queue[Callable[[], object] | None] = queue.Queue()
@@ -64,11 +63,15 @@ class Threads:
 
     def submit(self, work: Callable[[], object]) -> None:
         """Queues a call. Must run on the event loop."""
-        if not self._idle.acquire(blocking=False) and len(self._threads) < self._limit:
+        self._reserve()
+        self._queue.put(work)
+
+    def _reserve(self) -> None:
+        """Sets a thread aside for one call."""
+        if not self._idle.acquire(blocking=False) and len(self._threads) < self.limit:
             thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
             thread.start()
             self._threads.append(thread)
-        self._queue.put(work)
 
     def is_current(self) -> bool:
         return threading.current_thread() in self._threads
@@ -130,6 +133,7 @@ class _Loop:
         self.hooks = Threads("baton-hooks", 1)
         self._own_pools = (self.callbacks, self.listeners, self.hooks)
         self.pools = set(self._own_pools)
+        self.standby = gil.Standby()
         self.stopped = False
         self._started = False
         self._mutex = threading.RLock()
@@ -157,11 +161,8 @@ class _Loop:
             if self._loop is None:
                 if green.is_patched():
                     self._loop = asyncio.SelectorEventLoop(green.selector())
-                elif sys.platform == "win32":
-                    self._loop = asyncio.SelectorEventLoop()
                 else:
-                    # Unlike epoll and kqueue, poll has no kernel state that a forked child would share.
-                    self._loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+                    self._loop = gil.new_loop()
             if not self._started:
                 # An interrupt here can cause a second start. Only the first thread to run serves the loop.
                 threading.Thread(target=self._serve, args=(self._loop,), name="baton", daemon=True).start()
@@ -204,6 +205,7 @@ class _Loop:
     def join(self) -> None:
         if self._thread:
             self._thread.join()
+        self.standby.join()
         # A listener and a callback that both call close() must not wait for each other.
         if threading.current_thread() in (*self.listeners._threads, *self.hooks._threads):
             return

@@ -3,6 +3,7 @@
 from .._core.timing import Signal
 from ._client import Client
 from ._election import Candidate, Election
+from ._job import Job
 from ._keys import Keys
 from ._locks import Hold, Lock, ReadWriteLock, Semaphore
 from ._once import Once
@@ -13,7 +14,7 @@ from ._shard_worker import Shard, ShardWorker
 from ._shards import ShardGroup
 from ._view import View
 from ._watch import Watch
-from ._worker import Job, Worker
+from ._worker import Worker
 
 __all__ = [
     "Barrier",

@@ -11,14 +11,20 @@ from typing import TYPE_CHECKING
 from .._core import wire
 from .._core.engine import EngineRef
 from .._core.wire import Json
-from ..errors import Invalid
+from ..errors import BatonError, Invalid
 from ..records import DeadJob, Missed, NewJob, Overlap, Payload, Pushed, QueuePolicy, QueueStats, Schedule, ScheduleRun
-from ._worker import Job, Worker, WorkerOptions
+from ._job import Job
+from ._worker import Worker, WorkerOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 _POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention")
+# A batch of up to this many bytes of JSON fits the server's default request limit, and is not split.
+_BATCH_BYTES = 2 << 20
+# The parts of a larger batch stay well below the limits of the server and of common proxies.
+_PART_BYTES = 512 << 10
+_PART_JOBS = 1000
 
 
 class Queue:
@@ -40,10 +46,22 @@ class Queue:
         return _pushed(await self._engine().write("/v1/queue/push", body))
 
     async def push_many(self, jobs: Iterable[NewJob | Payload]) -> list[Pushed]:
-        """Enqueues several jobs in order, in one request."""
-        encoded = [_new_job(job if isinstance(job, NewJob) else NewJob(job)) for job in wire.many("jobs", jobs)]
-        response = await self._engine().write("/v1/queue/push-all", {"queue": self._name, "jobs": encoded})
-        return [_pushed(job) for job in response.get("jobs", ())]
+        """Enqueues any number of jobs in order.
+
+        A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
+        """
+        listed = wire.many("jobs", jobs)
+        pushed: list[Pushed] = []
+        for part in await _encode_batch(listed):
+            try:
+                response = await self._engine().write("/v1/queue/push-all", {"queue": self._name, "jobs": part})
+            except BatonError as error:
+                if pushed:
+                    error.args = (f"pushed the first {len(pushed)} of {len(listed)} jobs, then failed: {error}",)
+                    error.pushed = pushed
+                raise
+            pushed += map(_pushed, response.get("jobs", ()))
+        return pushed
 
     async def stats(self) -> QueueStats:
         """Counts the jobs by state."""
@@ -147,6 +165,24 @@ class Queue:
         async with self.worker(handler, **options) as worker:
             await worker.wait()
         await self._engine().finish_close(asyncio.current_task())
+
+
+async def _encode_batch(jobs: list[NewJob | Payload]) -> list[list[Json]]:
+    """Encodes all jobs, and divides them into requests."""
+    parts: list[list[Json]] = [[]]
+    total = part_size = 0
+    for job in jobs:
+        encoded = _new_job(job if isinstance(job, NewJob) else NewJob(job))
+        size = len(json.dumps(encoded, default=repr))
+        if parts[-1] and (part_size + size > _PART_BYTES or len(parts[-1]) == _PART_JOBS):
+            parts.append([])
+            part_size = 0
+            # Encoding millions of jobs must not hold up the session's renewals.
+            await asyncio.sleep(0)
+        parts[-1].append(encoded)
+        part_size += size
+        total += size
+    return parts if total > _BATCH_BYTES else [[job for part in parts for job in part]]
 
 
 def _new_job(job: NewJob) -> Json:

@@ -3,29 +3,33 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import math
 from collections.abc import Awaitable, Callable, Generator
-from typing import Any, TypedDict
+from typing import Any, Protocol, TypedDict
 
-from .._core import wire
+from .._core import stop_signals, wire
 from .._core.config import default_label
 from .._core.engine import EngineRef
 from .._core.log import log
-from .._core.session import CLEANUP_TIMEOUT, Session, Tenure
+from .._core.session import CLEANUP_TIMEOUT, Session
 from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
 from .._core.work import current_enclosure, open_blocks
-from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, Lost, Unsupported
-from ..hooks import Operation, Outcome
-from ..records import Data
+from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, OutcomeUnknown, Unsupported
+from ._attempt import Attempt, Terms
+from ._job import Job
+from ._outcome import ChildFailed
 
 _POLL_WAIT = 25
 _MAX_CLAIMS = 60
 _DEFAULT_ATTEMPTS = 25
+_DEFAULT_GRACE = 30
+# Kubernetes kills a pod 30 s after SIGTERM.
+_SIGNAL_GRACE = 25
 # Time for a handler to give up after the grace period, and for its job to be returned, before close() times out.
 _GIVE_UP_TIMEOUT = 1.0
+_UINT32_MAX = 2**32 - 1
 
 
 def is_handler_of(worker: object) -> bool:
@@ -39,75 +43,42 @@ class WorkerOptions(TypedDict, total=False):
     concurrency: int
     """Maximum number of handlers that run at once. Default: 1."""
     grace: float
-    """How long a stopping worker waits before it signals its handlers. Default: 30."""
+    """How long a stopping worker waits before it signals its handlers. Default: 30, or 25 with `stop_on_signals`."""
     attempts: int | None
     """Attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25."""
     time_limit: float | None
     """Maximum duration of an attempt. Default: that of the queue's policy, or unlimited."""
     on_error: Callable[[BaseException], object] | None
     """Called with each error of a handler or of the worker, such as `Lost`. Default: log a warning."""
+    stop_on_signals: bool
+    """Whether SIGTERM and SIGINT stop the worker gracefully. A second signal ends the grace period. Default: False."""
 
 
-class BaseJob:
-    """A claimed job. Returning from the handler acknowledges the job, and raising an exception fails it."""
-
-    def __init__(self, message: Json, claim: Tenure) -> None:
-        self._message = message
-        self._claim = claim
-        self._results: dict[str, Json] = {}
-        self._raised: BaseException | None = None
-        self.id: str = message["id"]
-        self.token: int = claim.token
-        """Fencing token of the claim."""
-        self.data: bytes = wire.content(message)
-        self.attempt: int = message.get("attempt", 1)
-        """Number of this attempt, starting at 1."""
-        self.last_error: str = message.get("last_error", "")
-        self.group: str = message.get("group", "")
-        self.key: str = message.get("key", "")
-
-    def __repr__(self) -> str:
-        return f"<job {self.id}, attempt {self.attempt}>"
+class ProcessPool(Protocol):
+    """The child processes in which a worker's handler runs its jobs."""
 
     @property
-    def text(self) -> str:
-        """The payload, decoded as UTF-8."""
-        return self.data.decode()
+    def size(self) -> int:
+        """Number of children that have started, whether idle or busy."""
 
-    def json(self) -> Any:
-        """Parses the payload as JSON."""
-        return json.loads(self.data)
-
-    @property
-    def time_left(self) -> float:
-        """Seconds until `lost` fires unless a renewal succeeds, capped by the time limit. 0 once lost or ended."""
-        return self._claim.time_left()
-
-    def check(self) -> None:
-        """Raises `Lost` if the handler should stop: after a loss, the time limit, or a stopping worker's grace."""
-        self._claim.check()
-
-    def set_result(self, key: str, value: Data) -> None:
-        """Adds a key to write atomically with the acknowledgement."""
-        self._results[key] = {"key": wire.to_bytes("key", key).decode(), "data": wire.encode("value", value)}
-
-
-class Job(BaseJob):
-    """A claimed job. Its handler is cancelled when `lost` fires."""
-
-    @property
-    def lost(self) -> Signal:
-        """Fires when the handler should stop."""
-        return self._claim.lost
+    async def maintain(self, worker: Worker, until: Signal) -> None:
+        """Starts and replaces the children, and ends them when `until` fires."""
 
 
 class Worker:
     """Claims jobs and runs a handler for each. Start it with `await` or `async with`."""
 
     def __init__(
-        self, engine: EngineRef, queue: str, handler: Callable[[Job], Awaitable[object]], options: WorkerOptions
+        self,
+        engine: EngineRef,
+        queue: str,
+        handler: Callable[[Job], Awaitable[object]],
+        options: WorkerOptions,
+        pool: ProcessPool | None = None,
     ) -> None:
         for name in options:
+            if name == "processes":
+                raise TypeError("the worker option 'processes' needs the threaded API: use baton.Client")
             if name not in WorkerOptions.__annotations__:
                 known = ", ".join(WorkerOptions.__annotations__)
                 raise TypeError(f"unknown worker option {name!r}: the options are {known}")
@@ -116,17 +87,29 @@ class Worker:
         self._queue = queue
         self._handler = handler
         self._concurrency = wire.count("concurrency", options.get("concurrency", 1))
-        self._grace = wire.seconds("grace", options.get("grace", 30))
-        self._attempts = None if attempts is None else wire.count("attempts", attempts)
+        self._stop_on_signals = bool(options.get("stop_on_signals"))
+        grace = options.get("grace", _SIGNAL_GRACE if self._stop_on_signals else _DEFAULT_GRACE)
+        self._grace = wire.seconds("grace", grace)
+        self._max_attempts = None if attempts is None else wire.count("attempts", attempts)
         self._time_limit = None if time_limit is None else wire.seconds("time_limit", time_limit, positive=True)
         self._on_error = options.get("on_error")
-        self._policy: Json | None = None
-        self._active: set[asyncio.Task[None]] = set()
+        self._pool = pool
+        # Returning the job of a running handler is safe only if the handler is killed, or the process is about to exit.
+        self._abandons_handlers = Signal()
+        if pool:
+            self._abandons_handlers._set()
+        # None until the first poll has returned the queue's policy.
+        self._terms: Terms | None = None
+        self._attempts: dict[Attempt, asyncio.Task[None]] = {}
         self._started = False
+        self._signalled = False
+        self._unsubscribe: Callable[[], None] | None = None
         self._error: BaseException | None = None
         self._slot_freed = Signal()
+        # The stages of a stop, in order.
         self._stopping = Signal()
         self._grace_over = Signal()
+        self._given_up = Signal()
         self._finished = Signal()
 
     def __await__(self) -> Generator[Any, None, Worker]:
@@ -138,8 +121,11 @@ class Worker:
         if engine.stopping.is_set():
             raise Closed("the client is closing")
         if not self._started:
+            if self._stop_on_signals:
+                self._subscribe_to_signals(asyncio.get_running_loop().call_soon_threadsafe)
             self._started = True
-            engine.workers[self] = self._grace + _GIVE_UP_TIMEOUT
+            may_abandon = self._pool or self._stop_on_signals
+            engine.workers[self] = self._grace + _GIVE_UP_TIMEOUT * (2 if may_abandon else 1)
             self._enclosure = current_enclosure()
             engine.spawn(self._run())
         return self
@@ -163,25 +149,42 @@ class Worker:
         if self._error:
             raise self._error
 
+    def _subscribe_to_signals(self, post: Callable[[Callable[[], None]], object]) -> None:
+        """Must first be called on the main thread. `post` schedules a call on the event loop."""
+        if self._unsubscribe is None:
+            self._unsubscribe = stop_signals.subscribe(lambda: post(self._on_signal))
+            self._finished._subscribe(self._unsubscribe)
+
+    def _on_signal(self) -> None:
+        if self._signalled:
+            self._grace_over._set()
+        self._signalled = True
+        self._abandons_handlers._set()
+        self._stopping._set()
+
     def _fail(self, error: Exception) -> None:
         self._error = self._error or error
         self._stopping._set()
         self._report(error)
 
     async def _run(self) -> None:
-        engine = self._engine()
+        engine, drained = self._engine(), Signal()
         engine.stopping._subscribe(self._stopping._set)
         self._enclosure.watch(self._fail)
         grace = engine.spawn(self._keep_grace())
+        pool = engine.spawn(self._pool.maintain(self, drained)) if self._pool else None
         try:
             await self._claim_jobs()
         except Exception as error:
             self._fail(error)
         finally:
             self._stopping._set()
-            if self._active:
-                # A copy, because the set can become empty before the wait starts.
-                await uncancellable(asyncio.wait(tuple(self._active)))
+            if self._attempts:
+                # A copy, because the attempts can end before the wait starts.
+                await uncancellable(asyncio.wait(tuple(self._attempts.values())))
+            drained._set()
+            if pool:
+                await uncancellable(wait_any(math.inf, pool))
             grace.cancel()
             self._enclosure.unwatch()
             engine.stopping._unsubscribe(self._stopping._set)
@@ -189,47 +192,73 @@ class Worker:
             self._finished._set()
 
     async def _keep_grace(self) -> None:
-        await self._stopping.wait()
-        await asyncio.sleep(self._grace)
-        self._grace_over._set()
+        try:
+            await self._stopping.wait()
+            await self._grace_over.wait(self._grace)
+            self._grace_over._set()
+            await asyncio.sleep(_GIVE_UP_TIMEOUT)
+        finally:
+            self._given_up._set()
+
+    def _free_slots(self) -> int:
+        return (self._pool.size if self._pool else self._concurrency) - len(self._attempts)
 
     async def _claim_jobs(self) -> None:
         engine = self._engine()
         failures = 0
         while not self._stopping.is_set():
-            if len(self._active) >= self._concurrency:
+            if self._free_slots() <= 0:
                 await wait_any(math.inf, self._slot_freed, self._stopping)
                 continue
             try:
-                await self._poll(await engine.session(now() + engine.config.command_timeout, self._stopping))
+                session = await engine.session(now() + engine.config.command_timeout, self._stopping)
+                # Claims nothing more while a job waits to start, or a suspect runs.
+                for attempt in await self._poll(session):
+                    await wait_any(math.inf, attempt.settled if attempt.isolated else attempt.admitted, self._stopping)
                 failures = 0
             except Interrupted:
                 pass
-            except (Denied, Invalid, Unsupported, Closed):
-                raise
+            except (Denied, Invalid, Unsupported, Closed) as error:
+                if not (self._terms and self._terms.has_job_options and "unknown field" in str(error)):
+                    raise
+                # An older server has taken over the endpoint.
+                self._terms = None
             except BatonError as error:
                 self._report(error)
                 await wait_any(now() + backoff(failures), self._stopping)
                 failures += 1
 
-    def _attempts_field(self) -> int:
-        return self._attempts or (0 if (self._policy or {}).get("attempts") else _DEFAULT_ATTEMPTS)
-
-    async def _poll(self, session: Session) -> None:
-        engine = self._engine()
-        # The first call claims nothing, because the limit on attempts depends on the policy that it returns.
-        most = 0 if self._policy is None else min(self._concurrency - len(self._active), _MAX_CLAIMS)
-        wait = _POLL_WAIT if most else 0
+    def _poll_body(self, session: Session) -> Json:
+        engine, terms = self._engine(), self._terms
+        # The first call claims nothing, because the other fields depend on its response.
+        most = engine.pacer.limit_claims(min(max(self._free_slots(), 0), _MAX_CLAIMS)) if terms else 0
         body = {
             "queue": self._queue,
             "session": session.id,
             "client_renews": True,
             "most": most,
-            "wait_ms": wait * 1000,
-            "attempts": self._attempts_field(),
+            "wait_ms": _POLL_WAIT * 1000 if most else 0,
+            "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
             "value": engine.config.label or default_label(),
         }
-        until = (self._stopping, session.ended)
+        if terms and terms.has_job_options:
+            time_limit = min(wire.millis("time_limit", self._time_limit or 0), _UINT32_MAX)
+            body.update(enforce_time_limit=True, time_limit_ms=time_limit, isolate=True)
+        return body
+
+    def _read_terms(self, response: Json) -> Terms:
+        policy = response.get("policy", {})
+        return Terms(
+            self._queue,
+            self._max_attempts or (0 if policy.get("attempts") else _DEFAULT_ATTEMPTS),
+            self._time_limit or int(policy.get("time_limit_ms", 0)) / 1000 or math.inf,
+            bool(response.get("has_job_options")),
+        )
+
+    async def _poll(self, session: Session) -> list[Attempt]:
+        """Claims jobs and starts an attempt for each."""
+        engine, body = self._engine(), self._poll_body(session)
+        until, wait = (self._stopping, session.ended), body["wait_ms"] / 1000
         request = Request("/v1/queue/next", body, request_id(), deadline=math.inf, until=until, wait=wait)
         polled = Signal()
         session.polls.add(polled)
@@ -238,145 +267,68 @@ class Worker:
         except (BatonError, Interrupted) as error:
             if isinstance(error, BatonError):
                 session.note(error)
-            if most and request.in_doubt and not session.error():
+            if body["most"] and request.in_doubt and not session.error():
                 await wait_any(now() + CLEANUP_TIMEOUT, engine.spawn(self._abandon(session, request)))
             raise
         finally:
             session.polls.remove(polled)
             polled._set()
-        self._policy = response.get("policy", {})
-        for message in response.get("jobs", ()):
-            claim = session.add_claim(self._queue, message["id"], int(message["fencing_token"]))
-            claim.depend_on(self._enclosure.tenures)
-            task = engine.spawn(self._process(Job(message, claim)))
-            self._active.add(task)
-            task.add_done_callback(self._free_slot)
+        self._terms = terms = self._read_terms(response)
+        return [self._start(session, terms, message) for message in response.get("jobs", ())]
 
-    def _free_slot(self, task: asyncio.Task[None]) -> None:
-        self._active.discard(task)
+    def _start(self, session: Session, terms: Terms, message: Json) -> Attempt:
+        claim = session.add_claim(terms.queue, message["id"], int(message["fencing_token"]))
+        claim.depend_on(self._enclosure.tenures)
+        attempt = Attempt(self, terms, Job(message, claim))
+        task = self._attempts[attempt] = self._engine().spawn(attempt.run())
+        task.add_done_callback(lambda _: self._free_slot(attempt))
+        return attempt
+
+    def _free_slot(self, attempt: Attempt) -> None:
+        del self._attempts[attempt]
         self._slot_freed._pulse()
 
     async def _abandon(self, session: Session, poll: Request) -> None:
         """Ends a poll whose outcome is unknown. Its claims would otherwise last as long as the session."""
         try:
-            response = await self._deliver(session, poll.path, {**poll.body, "abandon": True}, dict(poll.headers))
-        except BatonError as error:
-            log.info("cannot abandon a poll of queue %r: %s", self._queue, error)
-            return
-        for message in response.get("jobs", ()):
-            await self._settle(session, "return", message["id"], int(message["fencing_token"]), {})
+            response = await self._deliver(poll.path, {**poll.body, "abandon": True}, dict(poll.headers), session.ended)
+            for message in response.get("jobs", ()):
+                body = {"queue": poll.body["queue"], "id": message["id"], "fencing_token": message["fencing_token"]}
+                await self._deliver("/v1/queue/return", body, request_id())
+        except (BatonError, Interrupted) as error:
+            log.info("cannot abandon a poll of queue %r: %r", self._queue, error)
 
-    async def _process(self, job: Job) -> None:
-        claim, observers = job._claim, self._engine().observers
-        end = observers.start(Operation("job", "queue", self._queue, job.token, job.id)) if observers.hooks else None
-        result: tuple[Outcome, BaseException | None] = "cancelled", None
-        try:
-            outcome: tuple[str, Json] | None = "return", {}
-            if not self._stopping.is_set() and not claim.error():
-                with self._engine().handling(self, f"job {job.id} of queue {self._queue!r}", claim):
-                    outcome = await self._handle(job)
-            claim.end()
-            refusal = await self._settle(claim.session, outcome[0], job.id, job.token, outcome[1]) if outcome else None
-            if end:
-                result = self._result(job, outcome[0] if outcome else "", refusal)
-        finally:
-            claim.session.remove_claim(self._queue, job.id, job.token)
-            if end:
-                end(*result)
+    async def _deliver(self, path: str, body: Json, headers: dict[str, str], *until: Signal) -> Json:
+        """Retries a call until the server decides it, or until shortly after the grace period of a stop.
 
-    def _result(self, job: Job, verb: str, refusal: BatonError | None) -> tuple[Outcome, BaseException | None]:
-        """Classifies a settled attempt for the hooks."""
-        if verb == "acknowledge":
-            return "ok" if refusal is None else "lost" if isinstance(refusal, Lost) else "error", refusal
-        if verb == "fail" and not job._claim.loss():
-            return "error", job._raised
-        lost = (not verb or job._claim.loss()) and not self._engine().closed.is_set()
-        return "lost" if lost else "cancelled", job._claim.error()
-
-    async def _handle(self, job: Job) -> tuple[str, Json] | None:
-        """Runs the handler. Returns the call that reports its outcome, or None if the claim is gone."""
-        claim = job._claim
-        limit = self._time_limit or int((self._policy or {}).get("time_limit_ms", 0)) / 1000 or math.inf
-        overdue = Lost(f"the job exceeded its time limit of {limit:g} s", "TIME_LIMIT")
-        claim.limit(limit, overdue)
-        dismissed = Lost("the worker is stopping", "CLAIM_ENDED")
-        handler = asyncio.ensure_future(self._call(job))
-        try:
-            if not await wait_any(claim.expiry, handler, claim.lost, self._grace_over):
-                claim.lose(overdue)
-        finally:
-            if not handler.done():
-                claim.dismiss(claim.error() or dismissed)
-                handler.cancel()
-                await uncancellable(wait_any(math.inf, handler))
-        raised = asyncio.CancelledError() if handler.cancelled() else handler.result()
-        loss = claim.error()
-        if self._enclosure.loss() and not claim.session.error():
-            # The server still counts the job as claimed.
-            return "return", {}
-        if loss and loss.code == "TIME_LIMIT":
-            raised = loss
-        elif loss and (loss.code != dismissed.code or claim.session.error()):
-            self._report(claim.session.error() or loss)
-            return None
-        elif loss and raised:
-            return "return", {}
-        if raised is None:
-            return "acknowledge", {"results": list(job._results.values())}
-        job._raised = raised
-        self._report(raised)
-        return "fail", self._failure(raised)
-
-    async def _call(self, job: Job) -> BaseException | None:
-        try:
-            await self._handler(job)
-        except Exception as raised:
-            return raised
-        return None
-
-    def _failure(self, raised: BaseException) -> Json:
-        reason = str(raised) if isinstance(raised, JobFailed) else f"{type(raised).__name__}: {raised}"
-        body = {"reason": reason[:1000].encode(errors="replace").decode(), "attempts": self._attempts_field()}
-        if isinstance(raised, JobFailed) and raised.permanent:
-            body["attempts"] = 1
-        elif isinstance(raised, JobFailed) and raised.retry_in is not None:
-            body["retry_ms"] = wire.millis("retry_in", raised.retry_in)
-        return body
-
-    async def _settle(self, session: Session, verb: str, job_id: str, token: int, fields: Json) -> BatonError | None:
-        body = {"queue": self._queue, "id": job_id, "fencing_token": str(token), **fields}
-        try:
-            await self._deliver(session, f"/v1/queue/{verb}", body, request_id())
-        except BatonError as error:
-            self._report(error)
-            # Results can be refused, for example by a quota or a write guard. The job must not stay claimed.
-            if verb == "acknowledge" and not session.error() and (fields["results"] or not isinstance(error, Lost)):
-                await self._settle(session, "fail", job_id, token, self._failure(error))
-            return error
-        return None
-
-    async def _deliver(self, session: Session, path: str, body: Json, headers: dict[str, str]) -> Json:
-        """Retries a call until the server decides it or the session ends."""
+        The end of the session does not end the retries: the server may still know the claim, and fences the call.
+        """
         failures = 0
-        while not (ended := session.error()):
-            request = Request(path, body, headers, deadline=math.inf, until=(session.ended,))
+        while not any(signal.is_set() for signal in until):
+            is_last = self._grace_over.is_set()
+            deadline, signals = (now() + CLEANUP_TIMEOUT, until) if is_last else (math.inf, (*until, self._grace_over))
             try:
-                return await self._engine().send(request)
+                return await self._engine().send(Request(path, body, headers, deadline=deadline, until=signals))
             except Interrupted:
                 pass
             except BatonError as error:
-                if isinstance(error, (Lost, Closed)) or wire.error_for(error.reason, ""):
+                if isinstance(error, Closed) or wire.is_refusal(error):
                     raise
-                await wait_any(now() + backoff(failures), session.ended)
+                if is_last:
+                    raise OutcomeUnknown(f"the worker stopped before {path} was confirmed: {error}") from None
+                await wait_any(now() + backoff(failures), *signals)
                 failures += 1
-        raise Lost(ended.reason, ended.code)
+        raise Interrupted
 
-    def _report(self, error: BaseException) -> None:
-        if self._on_error is None:
+    def _report(self, error: BaseException, *, logged: bool = False) -> None:
+        """Calls `on_error`, or else logs a warning unless the caller has logged the error."""
+        if self._on_error:
+            try:
+                self._on_error(error)
+            except Exception:
+                log.exception("the on_error callback failed")
+        elif isinstance(error, ChildFailed):
+            log.warning("worker of queue %r: %s", self._queue, f"{error}\n{error.stack_trace}".rstrip())
+        elif not logged:
             trace = None if isinstance(error, (BatonError, JobFailed)) else error
             log.warning("worker of queue %r: %s: %s", self._queue, type(error).__name__, error, exc_info=trace)
-            return
-        try:
-            self._on_error(error)
-        except Exception:
-            log.exception("the on_error callback failed")

@@ -1,0 +1,152 @@
+"""The program of a worker's child process. Handlers run on its main thread."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import io
+import os
+import pickle
+import queue
+import signal
+import socket
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any, BinaryIO
+
+from .._core.timing import Signal, now
+from .._core.wire import Json
+from ..aio import _outcome
+from ..errors import JobFailed, Lost
+from . import channel
+from .handler import Job, call_handler
+
+# Whether this process is a child that is importing its handler.
+is_loading = False
+
+
+class _Claim:
+    """A replica of the parent's claim. It expires by the clock, in case the parent is frozen."""
+
+    def __init__(self, token: int, state: Json) -> None:
+        self.token = token
+        self.lost = Signal()
+        self.update(state)
+
+    def update(self, state: Json) -> None:
+        self._state = state
+        if state["lost"]:
+            self.lost._set()
+
+    def time_left(self) -> float:
+        return 0.0 if self._state["lost"] else max(float(self._state["deadline"]) - now(), 0.0)
+
+    def check(self) -> None:
+        if lost := self._state["lost"]:
+            raise Lost(*lost)
+        if now() >= self._state["session_deadline"]:
+            raise Lost("the session was not renewed before its deadline", "RENEWAL_FAILED")
+
+
+class _Unpickler(pickle.Unpickler):
+    """Imports the parent's main module only if the handler needs it."""
+
+    def __init__(self, setup: Json) -> None:
+        super().__init__(io.BytesIO(base64.b64decode(setup["handler"])))
+        self._imports = setup["imports"]
+
+    def find_class(self, module: str, name: str) -> Any:
+        if module == "__main__" and self._imports:
+            from multiprocessing import spawn
+
+            spawn.prepare(self._imports)
+            self._imports = None
+        return super().find_class(module, name)
+
+
+class _Child:
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
+        self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
+        self._is_busy = False
+
+    def serve(self) -> None:
+        reader = self._connection.makefile("rb")
+        setup = channel.receive_blocking(reader)
+        if not setup or not (handler := self._load(setup)):
+            return
+        threading.Thread(target=self._read, args=(reader,), name="baton", daemon=True).start()
+        self._send({"type": "ready"})
+        pid = os.getpid()
+        while job := self._jobs.get():
+            raised = call_handler(handler, job)
+            # The process may be killed before it exits.
+            for stream in (sys.stdout, sys.stderr):
+                with contextlib.suppress(Exception):
+                    stream.flush()
+            if os.getpid() != pid:
+                # A fork of the handler has no say in the outcome.
+                os._exit(1 if raised else 0)
+            self._is_busy = False
+            self._send({"type": "done", "effects": job._effects, "failure": raised and _describe(raised)})
+
+    def _load(self, setup: Json) -> Callable[[Job], object] | None:
+        global is_loading
+        sys.argv, is_loading = setup["imports"]["sys_argv"], True
+        try:
+            handler: Callable[[Job], object] = _Unpickler(setup).load()
+        except Exception as error:
+            self._send({"type": "ready", "error": _outcome.reason(error)})
+            return None
+        is_loading = False
+        return handler
+
+    def _send(self, message: Json) -> None:
+        with contextlib.suppress(OSError):  # The reader notices that the parent is gone.
+            self._connection.sendall(channel.encode(message))
+
+    def _read(self, reader: BinaryIO) -> None:
+        while message := channel.receive_blocking(reader):
+            if message["type"] == "run":
+                claim = _Claim(int(message["job"]["fencing_token"]), message["claim"])
+                self._is_busy = True
+                self._jobs.put(Job(message["job"], claim, Signal._subscribe))
+            elif message["type"] == "claim":
+                claim.update(message["claim"])
+        if self._is_busy:
+            os.killpg(0, signal.SIGKILL)
+        self._jobs.put(None)
+
+
+def _describe(raised: Exception) -> Json:
+    """Returns the arguments of `ChildFailed`."""
+    failure: Json = {"reason": _outcome.reason(raised), "stack_trace": _outcome.stack_trace(raised)}
+    if isinstance(raised, JobFailed):
+        failure.update(retry_in=raised.retry_in, permanent=bool(raised.permanent))
+    return failure
+
+
+def _die_with_parent(lifeline: int) -> None:
+    """Has the kernel kill the process group when the parent's end closes, even if a handler never releases the GIL."""
+    if sys.platform == "linux":
+        import fcntl
+
+        fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
+        fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+
+
+def main() -> None:
+    connection, lifeline = map(int, sys.argv[1:3])
+    for descriptor in (connection, lifeline):
+        os.set_inheritable(descriptor, False)
+    _die_with_parent(lifeline)
+    # systemd signals every process of a service, but the parent decides when a handler stops. Unlike SIG_IGN, these
+    # handlers are not inherited by programs that the handler runs.
+    numbers = (signal.SIGTERM, signal.SIGINT)
+    for number in numbers:
+        signal.signal(number, lambda *_: None)
+    os.register_at_fork(after_in_child=lambda: [signal.signal(number, signal.SIG_DFL) for number in numbers])
+    with socket.socket(fileno=connection) as sock:
+        _Child(sock).serve()

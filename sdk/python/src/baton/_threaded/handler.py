@@ -1,0 +1,92 @@
+"""Blocking job handlers, and the threads that run them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+import math
+from collections.abc import Callable
+
+from .. import aio
+from .._core import timing
+from .._core.engine import EngineRef
+from .._core.wire import Json
+from ..aio._job import BaseJob, Claim
+from ..errors import Invalid, JobFailed
+from . import green
+from .runner import Runner, Signal, Threads
+
+When = Callable[[timing.Signal, Callable[[], object]], object]
+
+
+class Job(BaseJob):
+    """A claimed job. A long handler should call `check` regularly."""
+
+    def __init__(self, message: Json, claim: Claim, when: When) -> None:
+        super().__init__(message, claim)
+        self._when = when
+        self.lost: Signal = Signal(claim.lost)
+        """Fires when the handler should stop. A handler gives up by raising, because returning acknowledges."""
+
+    def on_lost(self, callback: Callable[[], object]) -> None:
+        """Calls `callback` when `lost` fires. A client's callbacks share one thread."""
+        self._when(self._claim.lost, callback)
+
+
+def call_handler(handler: Callable[[Job], object], job: Job) -> Exception | None:
+    """Returns the exception that fails the job, if any."""
+    try:
+        result = handler(job)
+    except Exception as raised:
+        return raised
+    except BaseException as raised:
+        failure = JobFailed(f"the handler raised {raised!r}")
+        failure.__cause__ = raised
+        return failure
+    if inspect.iscoroutine(result):
+        result.close()
+        return Invalid("the handler returned a coroutine: use baton.aio")
+    return None
+
+
+class HandlerThreads(Threads):
+    """Runs a handler for the jobs of one worker."""
+
+    def __init__(self, run: Runner, engine: EngineRef, handler: Callable[[Job], object]) -> None:
+        super().__init__("baton-worker", 1)
+        self._run = run
+        self._engine = engine
+        self._handler = handler
+        self._has_abandoned = False
+
+    async def dispatch(self, inner: aio.Job) -> None:
+        loop, standby = asyncio.get_running_loop(), self._run.loop.standby
+        outcome: asyncio.Future[Exception | None] = loop.create_future()
+        context = contextvars.copy_context()
+        job = Job(inner._message, inner._claim, self._run.when)
+        job._effects = inner._effects
+
+        def work() -> None:
+            raised = context.run(call_handler, self._handler, job)
+            standby.jobs.discard(job)
+            with contextlib.suppress(RuntimeError):  # An abandoned handler can outlive the loop.
+                loop.call_soon_threadsafe(outcome.set_result, raised)
+
+        # Starting a thread takes the GIL several times, so a batch gets its threads before any handler competes for it.
+        self._reserve()
+        if not green.is_patched():
+            standby.add(job, self._engine())
+        loop.call_soon(self._queue.put, work)
+        inner._abandoned._subscribe(lambda: setattr(self, "_has_abandoned", True))
+        # A thread cannot be cancelled.
+        while not outcome.done() and not inner._abandoned.is_set():
+            with contextlib.suppress(asyncio.CancelledError):
+                await timing.wait_any(math.inf, outcome, inner._abandoned)
+        if outcome.done() and (raised := outcome.result()):
+            raise raised
+
+    def join(self) -> None:
+        if not self._has_abandoned:
+            super().join()
