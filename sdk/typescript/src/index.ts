@@ -1,5 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
+export { PartlyPushed } from "./bulk.js";
 export type { Candidate, CandidateOptions } from "./candidate.js";
 export { Client, type Capabilities, type Health } from "./client.js";
 export type { Config, ConfigSnapshot, LiveConfig, LoadOptions } from "./config.js";

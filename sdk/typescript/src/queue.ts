@@ -1,5 +1,6 @@
 // The producer's and operator's side of a job queue.
 
+import { pushInParts } from "./bulk.js";
 import type { Core } from "./core.js";
 import { encodePayload, JobInfo, type Encoding } from "./job.js";
 import { Schedule, type ScheduleMessage, type ScheduleOptions } from "./schedule.js";
@@ -102,12 +103,17 @@ export class Queue<T> {
     return toPushed(await this.#write("push", this.#encode({ ...options, payload })));
   }
 
-  /** Enqueues several jobs in order, or none if one is invalid or the queue is full. */
+  /**
+   * Enqueues any number of jobs in order. Up to 10,000 jobs and 1 MB go into one request, which enqueues none if a job is invalid or
+   * the queue is full. More are sent in parts, and the failure of a later part rejects with `PartlyPushed`.
+   */
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
     validate.listOf((job) => validate.options(job as NewJob<T>, { ...PUSH_RULES, payload: () => undefined }))(jobs, "jobs");
-    if (jobs.length === 0) return [];
-    const response = await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: jobs.map((job) => this.#encode(job)) });
-    return response.jobs?.map(toPushed) ?? [];
+    const encoded = jobs.map((job) => this.#encode(job));
+    return pushInParts(encoded, async (part) => {
+      const response = await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: part });
+      return response.jobs?.map(toPushed) ?? [];
+    });
   }
 
   /** Starts a worker that calls `handler` for each job. */

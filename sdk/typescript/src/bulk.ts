@@ -1,0 +1,59 @@
+// A bulk push of any size, in parts that each fit into one request.
+
+import { BatonError, Closed, mayHaveApplied, messageOf } from "./errors.js";
+import type { Pushed } from "./queue.js";
+import { encode } from "./wire.js";
+
+/** Below the default request limits of the server (1.5 MiB) and of nginx (1 MiB). */
+const PART_BYTES_MAX = 1_000_000;
+const PART_JOBS_MAX = 10_000;
+
+/** `pushMany` failed after it had pushed some of its jobs. `cause` is the error of the part that failed. */
+export class PartlyPushed extends BatonError {
+  override readonly name = "PartlyPushed";
+  /** The results of the first jobs, which were pushed. */
+  readonly pushed: readonly Pushed[];
+  /** Number of jobs after those that may or may not have been pushed. The remaining ones were not. */
+  readonly uncertain: number;
+
+  /** @internal */
+  constructor(pushed: readonly Pushed[], uncertain: number, total: number, cause: unknown) {
+    const rest = uncertain > 0 ? `the next ${uncertain} may have been` : "the rest were not";
+    const reason = cause instanceof BatonError ? cause.reason : undefined;
+    super(`the first ${pushed.length} of ${total} jobs were pushed, and ${rest}: ${messageOf(cause)}`, { reason, cause });
+    this.pushed = pushed;
+    this.uncertain = uncertain;
+  }
+}
+
+/** @internal Passes the encoded jobs to `push` in order, one part at a time. */
+export async function pushInParts(jobs: readonly object[], push: (part: object[]) => Promise<Pushed[]>): Promise<Pushed[]> {
+  const pushed: Pushed[] = [];
+  for (const part of split(jobs)) {
+    try {
+      pushed.push(...(await push(part)));
+    } catch (cause) {
+      if (pushed.length === 0) throw cause;
+      // Closing the client also breaks off a request that was already sent.
+      const isUncertain = mayHaveApplied(cause) || cause instanceof Closed;
+      throw new PartlyPushed(pushed, isUncertain ? part.length : 0, jobs.length, cause);
+    }
+  }
+  return pushed;
+}
+
+/** A job above the size of a part gets a part of its own, and the server decides whether it is too large. */
+function* split(jobs: readonly object[]): Generator<object[], void> {
+  let part: object[] = [];
+  let bytes = 0;
+  for (const job of jobs) {
+    const size = Buffer.byteLength(encode(job)) + ",".length;
+    if (part.length === PART_JOBS_MAX || (part.length > 0 && bytes + size > PART_BYTES_MAX)) {
+      yield part;
+      [part, bytes] = [[], 0];
+    }
+    part.push(job);
+    bytes += size;
+  }
+  if (part.length > 0) yield part;
+}
