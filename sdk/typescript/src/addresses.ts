@@ -1,7 +1,7 @@
 // The order in which new connections try the addresses of an endpoint's name.
 
 import { lookup } from "node:dns";
-import type { LookupFunction } from "node:net";
+import { isIP, type LookupFunction } from "node:net";
 
 export class Addresses {
   /** The name's current addresses that have failed, oldest failure first. */
@@ -28,4 +28,10 @@ export class Addresses {
   markFailed(addresses: ReadonlySet<string>): void {
     this.#failed = [...this.#failed.filter((address) => !addresses.has(address)), ...addresses];
   }
+}
+
+/** Returns a lookup that resolves every name to `address`. */
+export function lookupOf(address: string): LookupFunction {
+  const family = isIP(address);
+  return (_, { all }, callback) => process.nextTick(callback, null, all ? [{ address, family }] : address, family);
 }

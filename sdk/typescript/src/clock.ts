@@ -8,15 +8,25 @@ export function now(): number {
   return performance.now();
 }
 
+const HAS_BOOT_CLOCK = process.platform === "linux";
+
 /** On Linux, `now` stops while the system is suspended, and the uptime does not. Elsewhere, the uptime may follow the wall clock. */
 function sinceBoot(): number {
-  return process.platform === "linux" ? uptime() * 1000 : now();
+  return HAS_BOOT_CLOCK ? uptime() * 1000 : now();
 }
 
 /** Measures elapsed time including system suspend, for deadlines on which safety depends. */
 export class Stopwatch {
-  readonly #started = now();
-  readonly #startedSinceBoot = sinceBoot();
+  #started = now();
+  #startedSinceBoot = sinceBoot();
+
+  /** Returns a stopwatch that started when another thread read `process.hrtime` and `os.uptime`. */
+  static since(hrtime: bigint, uptimeSeconds: number): Stopwatch {
+    const stopwatch = new Stopwatch();
+    stopwatch.#started -= Number(process.hrtime.bigint() - hrtime) / 1e6;
+    stopwatch.#startedSinceBoot = HAS_BOOT_CLOCK ? uptimeSeconds * 1000 : stopwatch.#started;
+    return stopwatch;
+  }
 
   elapsed(): number {
     return Math.max(now() - this.#started, sinceBoot() - this.#startedSinceBoot);

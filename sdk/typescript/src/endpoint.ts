@@ -7,7 +7,7 @@ import type { Socket } from "node:net";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { urlToHttpOptions } from "node:url";
 
-import { Addresses } from "./addresses.js";
+import { Addresses, lookupOf } from "./addresses.js";
 import { after, onAbort, type Cleanup, type Signals } from "./async.js";
 import { now } from "./clock.js";
 import { Invalid, messageOf } from "./errors.js";
@@ -59,6 +59,8 @@ export interface Request {
   body: string;
   headers: Record<string, string>;
   isRenewal: boolean;
+  /** Sends the request on a new connection to this address of the endpoint. */
+  address?: string | undefined;
   /** Whether the cluster has served this client a call under `/v1/`. After that, a bare 404 comes from a proxy. */
   wasServed: boolean;
   dialTimeout: number;
@@ -101,10 +103,10 @@ export class Endpoint {
     const options = {
       hostname,
       port,
-      lookup: this.#addresses.lookup,
+      lookup: request.address === undefined ? this.#addresses.lookup : lookupOf(request.address),
       method: "POST",
       path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
-      agent: request.isRenewal ? this.#renewalAgent : this.#agent,
+      agent: request.address === undefined && (request.isRenewal ? this.#renewalAgent : this.#agent),
       headers: { ...request.headers, "Content-Type": "application/json", ...expectation },
     };
     if (!this.#tls) return new Exchange(http.request(options), request, "connect");
@@ -207,7 +209,12 @@ export class Exchange {
     });
     if (outgoing.hasHeader("Expect")) outgoing.on("continue", upload);
     else upload();
-    this.#unsubscribe = onAbort(request.signals, () => this.#fail("broken", "the call was cancelled"));
+    this.#unsubscribe = onAbort(request.signals, () => this.cancel());
+  }
+
+  /** Breaks the exchange off. */
+  cancel(): void {
+    this.#fail("broken", "the call was cancelled");
   }
 
   /** Returns the response of a unary call. */
@@ -274,7 +281,11 @@ export class Exchange {
 
   #expect(what: string, ms: number): void {
     this.#cancelTimer?.();
-    this.#cancelTimer = after(ms, () => this.#fail("timeout", `no ${what} within ${Math.max(Math.round(ms), 0)} ms`));
+    this.#cancelTimer = after(ms, () => {
+      // After the event loop was blocked, timers fire before it reads what has arrived meanwhile.
+      const immediate = setImmediate(() => this.#fail("timeout", `no ${what} within ${Math.max(Math.round(ms), 0)} ms`));
+      this.#cancelTimer = () => clearImmediate(immediate);
+    });
   }
 
   #fail(kind: Failure["kind"], message: string): void {

@@ -7,6 +7,7 @@ import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import { shielded, type SessionState } from "./hooks.js";
 import type { Settings } from "./settings.js";
+import { Standby } from "./standby.js";
 import type { Tenure } from "./tenure.js";
 import { ATTEMPT_TIMEOUT, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
 import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
@@ -20,6 +21,8 @@ export const RETRY_PAUSE = 500;
  * streams at once, the TLS handshakes would make their renewals time out.
  */
 const WATCH_DEFERRAL = 3000;
+/** Maximum time for which the standby thread renews after the event loop's last sign of life, in TTLs. */
+const STANDBY_TTLS_MAX = 6;
 export const OPEN_PATH = "/v1/session/open";
 export const RENEW_PATH = "/v1/session/renew";
 
@@ -55,17 +58,22 @@ export class Session {
   readonly #transport: Transport;
   readonly #ttl: number;
   readonly #renewalInterval: number;
+  readonly #renewalTimeout: number;
   readonly #owner: Owner;
   readonly #ended = new AbortController();
   readonly #holds = new Map<bigint, TrackedHold>();
   readonly #claims = new Map<string, TrackedClaim>();
-  readonly #polls = new Set<Promise<void>>();
+  readonly #polls = new Set<Promise<unknown>>();
   readonly #undelivered = new Set<bigint>();
   /** The candidacies whose release is not confirmed, by hold ID. */
   readonly #resigning = new Map<bigint, { election: string; confirmed: Deferred }>();
   #lastHoldId = 0n;
   /** The deadline is `safeMs` after `sent` was started. */
   #lease: { sent: Stopwatch; safeMs: number };
+  #renewed = new Deferred();
+  /** Number of job handlers in progress. */
+  #handlers = 0;
+  #standby: Standby | undefined;
   #closing: Promise<void> | undefined;
   #isReturningStrays = false;
 
@@ -82,6 +90,7 @@ export class Session {
     this.stopMargin = Math.max(settings.stopMargin, lease.ttl - lease.safeMs);
     this.#lease = { sent: lease.sent, safeMs: lease.ttl - this.stopMargin };
     this.#renewalInterval = (lease.ttl / 3) * (this.#lease.safeMs / lease.safeMs);
+    this.#renewalTimeout = Math.min(lease.ttl / 5, ATTEMPT_TIMEOUT);
     this.#owner = owner;
     for (const task of [this.#watchDeadline(), this.#renew(), this.#watch()]) this.#supervise(task);
   }
@@ -99,7 +108,25 @@ export class Session {
 
   /** Returns the time until the deadline. */
   remaining(): number {
+    this.#takeStandbyRenewals();
     return this.#lease.safeMs - this.#lease.sent.elapsed();
+  }
+
+  /** Resolves once no renewal is due, or the session has ended. */
+  async renewed(): Promise<void> {
+    while (this.isAlive() && this.#isRenewalDue()) await this.#renewed.promise;
+  }
+
+  /** Runs a job handler. Concurrent handlers can starve the renewals together, so they start the standby thread. */
+  async runHandler(handler: () => Promise<unknown>): Promise<void> {
+    if (++this.#handlers > 1 && !this.#standby && this.isAlive()) this.#startStandby();
+    this.#allowStandby();
+    try {
+      await handler();
+    } finally {
+      this.#handlers--;
+      this.#allowStandby();
+    }
   }
 
   /** Reads the clock, and ends the session if its deadline has passed. */
@@ -114,6 +141,9 @@ export class Session {
   /** Stops renewing, and tells all holds and claims. The server's session is closed once their work has returned. */
   end(error: Lost): void {
     if (this.ended.aborted) return;
+    this.#standby?.close();
+    this.#standby = undefined;
+    this.#renewed.resolve();
     this.#ended.abort(error);
     this.#owner.onChange();
     for (const dependent of [...this.#holds.values(), ...this.#claims.values()]) dependent.lose(error);
@@ -128,12 +158,14 @@ export class Session {
   /** Registers a hold under a new ID. */
   addHold(hold: TrackedHold): bigint {
     this.#holds.set(++this.#lastHoldId, hold);
+    this.#allowStandby();
     return this.#lastHoldId;
   }
 
   /** Forgets a hold that the server does not have. */
   removeHold(id: bigint): void {
     this.#holds.delete(id);
+    this.#allowStandby();
     this.#closeIfUnused();
   }
 
@@ -168,7 +200,7 @@ export class Session {
   }
 
   /** Notes that claims may be unknown until `poll` has settled. */
-  trackPoll(poll: Promise<void>): Promise<void> {
+  trackPoll<T>(poll: Promise<T>): Promise<T> {
     this.#polls.add(poll);
     return poll.finally(() => this.#polls.delete(poll));
   }
@@ -210,6 +242,43 @@ export class Session {
     return this.#lease.safeMs / 2 - this.#lease.sent.elapsed();
   }
 
+  #isRenewalDue(): boolean {
+    return this.#lease.sent.elapsed() >= this.#renewalInterval;
+  }
+
+  /** Applies a successful renewal, unless a later one is already known. */
+  #extend(sent: Stopwatch, promisedMs: number): void {
+    const safeMs = Math.min(promisedMs, this.#ttl - this.stopMargin);
+    if (safeMs - sent.elapsed() > this.#lease.safeMs - this.#lease.sent.elapsed()) this.#lease = { sent, safeMs };
+  }
+
+  #startStandby(): void {
+    const checkInterval = this.#ttl / 20;
+    const timing = { overdue: this.#renewalInterval + checkInterval, checkInterval, timeout: Math.ceil(this.#renewalTimeout) };
+    this.#standby = new Standby(timing, (error) =>
+      this.warn(`session ${this.id} cannot be renewed while handlers block the event loop: ${messageOf(error)}`),
+    );
+    this.#informStandby();
+  }
+
+  #informStandby(): void {
+    this.#standby?.noteRenewal(this.#lease.sent.elapsed(), this.#transport.describe(RENEW_PATH, { session: this.id }));
+  }
+
+  /**
+   * Tells the standby thread that the process is not hung. Each handler may block for half the TTL, and the lease itself covers one.
+   * A session with holds gets no such time, because that would delay the failover of a hung process's locks and leaderships.
+   */
+  #allowStandby(): void {
+    const others = this.#holds.size > 0 ? 0 : Math.max(this.#handlers - 1, 0);
+    this.#standby?.allow(this.#ttl * Math.min(others / 2 + 1 / 10, STANDBY_TTLS_MAX));
+  }
+
+  #takeStandbyRenewals(): void {
+    if (!this.#standby || !this.#isRenewalDue()) return;
+    for (let renewal; (renewal = this.#standby.takeRenewal());) this.#extend(renewal.sent, renewal.safeMs);
+  }
+
   /** Ends the session if a background task fails beyond its own retries, so that renewals never continue without it. */
   #supervise(task: Promise<void>): void {
     task.catch((cause: unknown) => {
@@ -222,6 +291,7 @@ export class Session {
   #watchDeadline(): Promise<void> {
     return this.#repeat("check the deadline of", () => {
       const untilAtRisk = this.#untilAtRisk();
+      this.#allowStandby();
       this.#owner.onChange();
       return sleep(Math.min(untilAtRisk > 0 ? untilAtRisk : this.remaining(), DEADLINE_CHECK_INTERVAL), [this.ended]);
     });
@@ -232,7 +302,7 @@ export class Session {
     const options = {
       timeout: Infinity,
       signals: [this.ended],
-      renewalTimeout: Math.min(this.#ttl / 5, ATTEMPT_TIMEOUT),
+      renewalTimeout: this.#renewalTimeout,
       isBackground: true,
       onSend: () => (sent = new Stopwatch()),
     };
@@ -240,8 +310,10 @@ export class Session {
       await sleep(this.#renewalInterval - sent.elapsed(), [this.ended]);
       if (!this.isAlive()) return;
       const response = await this.#transport.call<{ safe_ms?: number }>(RENEW_PATH, { session: this.id }, options);
-      const safeMs = Math.min(response.safe_ms ?? 0, this.#ttl - this.stopMargin);
-      if (this.isAlive() && safeMs - sent.elapsed() > this.remaining()) this.#lease = { sent, safeMs };
+      if (this.isAlive()) this.#extend(sent, response.safe_ms ?? 0);
+      this.#informStandby();
+      this.#renewed.resolve();
+      this.#renewed = new Deferred();
       this.#owner.onChange();
     });
   }

@@ -8,7 +8,8 @@ import { now } from "./clock.js";
 import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange } from "./endpoint.js";
 import { Closed, hasReason, OutcomeUnknown, serverError, Unavailable } from "./errors.js";
 import type { Settings } from "./settings.js";
-import { encode } from "./wire.js";
+import type { StandbyRequest } from "./standby.js";
+import { base64, encode } from "./wire.js";
 
 const debug = debuglog("baton");
 
@@ -65,6 +66,10 @@ export function backoff(round: number): number {
   return Math.min(BACKOFF_MIN * 2 ** round, BACKOFF_MAX) * (0.5 + Math.random() / 2);
 }
 
+function authorization(token: string | undefined): Record<string, string> {
+  return token ? { Authorization: token } : {};
+}
+
 /** The state of one call across its attempts. */
 class Call {
   readonly timeouts = new Map<Endpoint, number>();
@@ -86,7 +91,7 @@ class Call {
   }
 }
 
-/** A period during which the client uses one endpoint. Its end breaks off the streams and long polls there. */
+/** A period during which the client uses one endpoint. Its end breaks off the streams and waiting renewals there. */
 interface Route {
   endpoint: Endpoint;
   left: AbortController;
@@ -99,6 +104,9 @@ interface Attempt {
   began: number;
 }
 
+const REQUIRE_LEADER = { "Grpc-Metadata-Hasleader": "true" };
+/** A linearizable read, which only a member with quorum serves. */
+const PROBE = { path: "/v3/kv/range", body: encode({ key: base64("health"), count_only: true }) };
 const LOGIN_PATH = "/v3/auth/authenticate";
 /** The server accepts the expired token of a live session on these paths, so they do not wait for a login. */
 const RENEWAL_PATHS = ["/v1/session/renew", "/v1/shards/sync"];
@@ -108,6 +116,9 @@ export class Transport {
   readonly #endpoints: Endpoint[];
   readonly #slots = new Slots(POOL_SIZE);
   readonly #closed = new AbortController();
+  /** The long polls in progress, except renewals. They outlast their route unless their endpoint fails a probe. */
+  readonly #polls = new Set<Attempt>();
+  readonly #probed = new Set<Endpoint>();
   #route: Route;
   /** Aborts once the current endpoint has served a call since the last failover. */
   #proven = new AbortController();
@@ -162,6 +173,14 @@ export class Transport {
     }
   }
 
+  /** Describes a call for another thread to make. */
+  describe(path: string, body: object): StandbyRequest {
+    const current = this.#endpoints.indexOf(this.#route.endpoint);
+    const endpoints = [...this.#endpoints.slice(current), ...this.#endpoints.slice(0, current)];
+    const headers = { "Content-Type": "application/json", ...authorization(this.#tokenFor(path)) };
+    return { urls: endpoints.map(({ url }) => url.origin + path), headers, body: encode(body), tls: this.#settings.tls };
+  }
+
   /** Whether the latest attempt at the current endpoint has failed. */
   isFailing(): boolean {
     return this.#route.endpoint.lastFailure !== undefined;
@@ -191,13 +210,15 @@ export class Transport {
   async #unary(call: Call): Promise<object> {
     const { wait, retryBody, renewalTimeout, isUrgent } = call.options;
     const isPooled = !wait && renewalTimeout === undefined && !isUrgent;
+    const isPoll = Boolean(wait) && renewalTimeout === undefined;
     for (;;) {
       await this.#prepare(call);
       if (isPooled && !(await this.#takeSlot(call))) throw this.#giveUp(call);
       let attempt: Attempt | undefined;
       let failure: unknown;
       try {
-        attempt = this.#send(call, Boolean(wait), {});
+        attempt = this.#send(call, Boolean(wait) && !isPoll, {});
+        if (isPoll) this.#polls.add(attempt);
         const response = await attempt.exchange.message();
         this.#onSuccess(call, attempt);
         if (isPooled) this.#responded = now();
@@ -207,6 +228,7 @@ export class Transport {
         failure = error;
       } finally {
         attempt?.exchange.close();
+        if (attempt) this.#polls.delete(attempt);
         if (isPooled) this.#slots.release();
       }
       if (retryBody) [call.body, call.options] = [encode(retryBody), { ...call.options, wait: 0 }];
@@ -239,7 +261,7 @@ export class Transport {
     for (;;) {
       if (options.deferral) await this.#defer(call, options.deferral);
       await this.#prepare(call);
-      const attempt = this.#send(call, true, { "Grpc-Metadata-Hasleader": "true" });
+      const attempt = this.#send(call, true, { ...REQUIRE_LEADER });
       let isOpen = false;
       try {
         for await (const response of attempt.exchange.messages(silenceTimeout)) {
@@ -302,12 +324,11 @@ export class Transport {
     }
   }
 
-  #send(call: Call, isLong: boolean, headers: Record<string, string>): Attempt {
+  #send(call: Call, endsWithRoute: boolean, headers: Record<string, string>): Attempt {
     throwIfAborted(call.signals);
     const { requestId, fencingToken, renewalTimeout, wait = 0, onSend } = call.options;
     const route = this.#route;
     const token = this.#tokenFor(call.path);
-    if (token) headers.Authorization = token;
     if (requestId !== undefined) headers["Grpc-Metadata-Baton-Request-Id"] = requestId;
     if (fencingToken !== undefined) headers["Grpc-Metadata-Baton-Fencing-Token"] = fencingToken.toString();
     const growthMax = renewalTimeout === undefined ? ATTEMPT_GROWTH_MAX : 2;
@@ -316,13 +337,13 @@ export class Transport {
     const exchange = route.endpoint.send({
       path: call.path,
       body: call.body,
-      headers,
+      headers: { ...headers, ...authorization(token) },
       isRenewal: renewalTimeout !== undefined,
       wasServed: this.#wasServed,
       dialTimeout: Math.min(this.#settings.dialTimeout, renewalTimeout ?? Infinity) * growth,
       responseTimeout: (renewalTimeout ?? ATTEMPT_TIMEOUT) * growth + wait,
       deadline: call.deadline,
-      signals: isLong ? [...call.signals, route.left.signal] : call.signals,
+      signals: endsWithRoute ? [...call.signals, route.left.signal] : call.signals,
     });
     return { route, token, exchange, began: now() };
   }
@@ -411,6 +432,42 @@ export class Transport {
     route.endpoint.avoid(exchange);
     route.endpoint.reset();
     route.left.abort();
+    void this.#checkPolls(route.endpoint, [...exchange.addresses].at(-1));
+  }
+
+  /** Breaks off the long polls that were left at an endpoint if it is down. One failed call does not show that. */
+  async #checkPolls(endpoint: Endpoint, address: string | undefined): Promise<void> {
+    const left = (): Attempt[] => [...this.#polls].filter(({ route }) => route.endpoint === endpoint && route !== this.#route);
+    if (this.#probed.has(endpoint) || left().length === 0) return;
+    this.#probed.add(endpoint);
+    const isServing = await this.#probe(endpoint, address);
+    this.#probed.delete(endpoint);
+    if (!isServing) for (const { exchange } of left()) exchange.cancel();
+  }
+
+  /** Returns whether the member at `address` serves calls. Never rejects. */
+  async #probe(endpoint: Endpoint, address: string | undefined): Promise<boolean> {
+    let exchange: Exchange | undefined;
+    try {
+      exchange = endpoint.send({
+        ...PROBE,
+        headers: { ...REQUIRE_LEADER, ...authorization(this.#token) },
+        isRenewal: false,
+        address,
+        wasServed: this.#wasServed,
+        dialTimeout: Math.min(this.#settings.dialTimeout, ATTEMPT_TIMEOUT),
+        responseTimeout: ATTEMPT_TIMEOUT,
+        deadline: Infinity,
+        signals: [this.closed],
+      });
+      await exchange.message();
+      return true;
+    } catch (error) {
+      // A refusal such as a missing permission comes from a working member.
+      return error instanceof Refusal && !["UNAVAILABLE", "OUTCOME_UNKNOWN"].includes(error.reason);
+    } finally {
+      exchange?.close();
+    }
   }
 
   #routeTo(index: number): Route {

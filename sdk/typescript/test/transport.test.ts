@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import { Unavailable, Unsupported } from "baton-client";
 
-import { connect, interceptOnce, mock, refusingEndpoint, server, unique, until, type Call } from "./support.js";
+import { connect, Gate, interceptOnce, mock, refusingEndpoint, server, unique, until, type Call } from "./support.js";
 
 const FAULTS: Record<string, (call: Call) => void> = {
   silence: () => undefined,
@@ -148,6 +148,31 @@ test("leaving an endpoint moves its streams to the next one", async (t) => {
   await until(() => frozen.calls.length > 0);
   await client.capabilities();
   await assert.doesNotReject(waiting);
+});
+
+test("one failed call leaves the long polls at a working endpoint alone", async (t) => {
+  const proxy = await interceptOnce(t, "/v1/capabilities", (call) => call.refuse("UNAVAILABLE"));
+  const client = await connect(t, { endpoints: proxy.endpoint });
+  const queue = client.queue(unique());
+  const polls = new Promise((resolve) => queue.work(() => resolve(proxy.calls.filter(({ body }) => body.most).length)));
+  await until(async () => (await queue.stats()).idleWorkers === 1);
+  await client.capabilities();
+  await queue.push(1);
+  assert.equal(await polls, 1);
+});
+
+test("the long polls at an endpoint that is down move to the next one", async (t) => {
+  const polled = new Gate();
+  let isDown = false;
+  const first = await mock(t, (call) => (call.body.most ? polled.open() : isDown ? call.refuse("UNAVAILABLE") : call.forward()));
+  const second = await mock(t, (call) => call.forward());
+  const client = await connect(t, { endpoints: [first.endpoint, second.endpoint] });
+  client.queue(unique()).work(Boolean);
+  await polled.opened;
+  isDown = true;
+  await client.capabilities();
+  await until(() => second.calls.some(({ body }) => body.most));
+  assert.ok(first.calls.some(({ path }) => path === "/v3/kv/range"));
 });
 
 test("an observer drops duplicates, and accepts a lower revision after a reconnect", async (t) => {
