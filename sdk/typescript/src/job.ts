@@ -88,13 +88,16 @@ export class Claim extends Tenure implements TrackedClaim {
     session: Session,
     readonly queue: string,
     job: wire.Job,
-    timeLimit: number,
   ) {
     super(session);
     this.id = job.id ?? "";
     this.token = wire.int64(job.fencing_token);
-    this.limitTo(timeLimit, () => this.lose(new Lost("TIME_LIMIT", `job ${this.id} exceeded its time limit of ${timeLimit} ms`)));
     session.addClaim(this);
+  }
+
+  /** Records that the handler starts, and with it the time limit. */
+  begin(timeLimit: number): void {
+    this.limitTo(timeLimit, () => this.lose(new Lost("TIME_LIMIT", `job ${this.id} exceeded its time limit of ${timeLimit} ms`)));
   }
 
   get description(): string {

@@ -3,20 +3,27 @@
 import { randomUUID } from "node:crypto";
 
 import { after, Deferred, isAborted, onAbort, race, sleep } from "./async.js";
+import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { hasReason, isPermanent, Lost, messageOf, OutcomeUnknown } from "./errors.js";
 import { observe, type Outcome } from "./hooks.js";
 import { Claim, Job, JobFailed, type Encoding } from "./job.js";
+import { paced } from "./pacing.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
+import { onTermination } from "./termination.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
 const NEXT_PATH = "/v1/queue/next";
 const POLL_WAIT = 20_000;
 const BATCH_MAX = 60;
+/** Time within which the jobs of a batch must start. The rest are returned, so that other workers can run them. */
+const START_WITHIN = 1000;
 const DEFAULT_ATTEMPTS = 25;
 const DEFAULT_GRACE = 30_000;
+/** Leaves time to return the jobs before Kubernetes, by default, kills the process after 30 s. */
+const DEFAULT_TERMINATION_GRACE = 25_000;
 /** Time for a handler to give up after the grace period, and for its job to be returned, before `close` times out. */
 const GIVE_UP_TIMEOUT = 1000;
 /** The server truncates a failure reason to this many characters. */
@@ -32,12 +39,23 @@ export interface WorkerOptions<T = unknown> {
   attempts?: number | undefined;
   /** Time in milliseconds after which a job's signal aborts and the attempt fails. Default: that of the queue's policy, or none. */
   timeLimit?: number | undefined;
-  /** Time in milliseconds that a stopping worker gives its handlers before it aborts their signals. Default: 30 s. */
+  /** Time in milliseconds that a stopping worker gives its handlers before it aborts their signals. Default: 30 s, or 25 s with `handleSignals`. */
   grace?: number | undefined;
   /** Stops the worker gracefully. */
   signal?: AbortSignal | undefined;
+  /**
+   * Stops the worker gracefully on SIGTERM and SIGINT. A second signal ends the grace period. One second after that period, the worker
+   * returns the jobs of the handlers that are still running, and stops without them. Default: false.
+   */
+  handleSignals?: boolean | undefined;
   /** Receives the errors of handlers, lost claims and failed polls. Default: the client's logger. */
   onError?: ((error: unknown, job?: Job<T>) => unknown) | undefined;
+}
+
+/** A job that the worker has claimed. */
+interface Claimed {
+  message: wire.Job;
+  claim: Claim;
 }
 
 interface NextResponse {
@@ -54,14 +72,21 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #options: WorkerOptions<T>;
   readonly #stopping = new AbortController();
   readonly #graceOver = new AbortController();
+  /** Aborts when the worker no longer waits for its handlers. */
+  readonly #abandoned = new AbortController();
   readonly #graceTimers: (() => void)[] = [];
   readonly #running = new Set<Promise<void>>();
+  /** The outcomes that are being reported. */
+  readonly #settling = new Set<Promise<unknown>>();
   readonly #claims = new WeakSet<Tenure>();
   readonly #enclosing = enclosing();
   readonly #done: Promise<void>;
   #grace: number;
   #slotFreed = new Deferred();
   #policy: NextResponse["policy"];
+  /** Number of jobs that can start in time, judging by the previous batch. */
+  #batchMax = BATCH_MAX;
+  #isTerminating = false;
   #isDone = false;
 
   /** @internal */
@@ -73,6 +98,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       timeLimit: validate.millis(1),
       grace: validate.timeout,
       signal: validate.signal,
+      handleSignals: validate.flag,
       onError: validate.callable,
     });
     core.closing.throwIfAborted();
@@ -81,7 +107,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#encoding = encoding;
     this.#handler = handler;
     this.#options = { ...options };
-    this.#grace = options.grace ?? DEFAULT_GRACE;
+    this.#grace = options.grace ?? (options.handleSignals ? DEFAULT_TERMINATION_GRACE : DEFAULT_GRACE);
     const stopTimeout = (): number => this.#grace + GIVE_UP_TIMEOUT;
     this.#done = core.track(() => detached(() => this.#run()), stopTimeout);
     // The error was reported, so an application that does not await `done` must not crash.
@@ -115,9 +141,22 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#graceTimers.push(after(grace ?? this.#grace, () => this.#graceOver.abort()));
   }
 
+  #terminate(): void {
+    if (this.#isTerminating) return this.#beginStop(0);
+    this.#isTerminating = true;
+    this.#beginStop();
+    // The process is about to be killed, which would cost each remaining job an attempt.
+    onAbort([this.#graceOver.signal], () => this.#graceTimers.push(after(GIVE_UP_TIMEOUT, () => this.#abandon())));
+  }
+
+  #abandon(): void {
+    this.#abandoned.abort(new Lost("CLAIM_ENDED", "the handler has outlasted the grace period, so its job is returned"));
+  }
+
   async #run(): Promise<void> {
     const stopSignals = [this.#options.signal, this.#core.closing, ...Tenure.lossSignals(this.#enclosing)];
     const unsubscribe = onAbort(stopSignals, () => this.#beginStop());
+    const restoreSignals = this.#options.handleSignals ? onTermination(() => this.#terminate()) : undefined;
     const signals = [this.#stopping.signal];
     try {
       while (!isAborted(signals)) {
@@ -136,6 +175,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       this.#beginStop();
       await Promise.all(this.#running);
       this.#isDone = true;
+      restoreSignals?.();
       this.#graceTimers.forEach((cancel) => cancel());
     }
     const loss = Tenure.lossOf(this.#enclosing);
@@ -157,17 +197,41 @@ export class Worker<T = unknown> implements AsyncDisposable {
     // The first claim already depends on whether the policy limits the attempts.
     const body = { queue: this.#queue, session: session.id, client_renews: true, most: 0 };
     this.#policy ??= (await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals })).policy ?? {};
-    await session.trackPoll(this.#poll(session, Math.min(free, BATCH_MAX)).then((jobs) => this.#start(session, jobs)));
+    const claim = (message: wire.Job): Claimed => ({ message, claim: new Claim(session, this.#queue, message) });
+    const batch = await session.trackPoll(this.#poll(session, Math.min(free, this.#batchMax)).then((jobs) => jobs.map(claim)));
+    if (batch.length > 0) await this.#startBatch(session, batch);
   }
 
-  #start(session: Session, jobs: wire.Job[]): void {
-    for (const job of jobs) {
-      const running: Promise<void> = this.#process(session, job).finally(() => {
-        this.#running.delete(running);
-        this.#slotFreed.resolve();
-      });
-      this.#running.add(running);
+  /** Starts the jobs in order, and returns those that cannot start in time or before the worker stops. */
+  async #startBatch(session: Session, batch: Claimed[]): Promise<void> {
+    const received = now();
+    const flush = (): Promise<unknown> => Promise.allSettled([session.renewed(), ...this.#settling]);
+    let started = 0;
+    for (const claimed of batch) {
+      const start = (): boolean => {
+        // The first job starts however late it is, so that a busy process makes progress.
+        if (this.#stopping.signal.aborted || (started > 0 && now() - received > START_WITHIN)) return false;
+        this.#start(claimed);
+        return true;
+      };
+      if (!(await paced(start, flush))) break;
+      started++;
     }
+    this.#batchMax = Math.min(Math.max(Math.floor((started * START_WITHIN) / (now() - received + 1)), 1), BATCH_MAX);
+    const rest = batch.slice(started);
+    await this.#returnAll(
+      session,
+      rest.map(({ message }) => message),
+    );
+    for (const { claim } of rest) session.removeClaim(claim);
+  }
+
+  #start(claimed: Claimed): void {
+    const running: Promise<void> = this.#process(claimed).finally(() => {
+      this.#running.delete(running);
+      this.#slotFreed.resolve();
+    });
+    this.#running.add(running);
   }
 
   /** Claims jobs. If the poll fails or the worker stops, returns whatever it claimed, since a claim lasts as long as the session. */
@@ -208,8 +272,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
   }
 
   /** Runs the handler and commits the outcome. Never rejects. */
-  async #process(session: Session, message: wire.Job): Promise<void> {
-    const claim = new Claim(session, this.#queue, message, this.#options.timeLimit ?? this.#policy?.time_limit_ms ?? Infinity);
+  async #process({ message, claim }: Claimed): Promise<void> {
+    const { session } = claim;
+    claim.begin(this.#options.timeLimit ?? this.#policy?.time_limit_ms ?? Infinity);
     const job = new Job<T>(message, this.#encoding, claim);
     this.#claims.add(claim);
     claim.dependOn(this.#enclosing);
@@ -223,18 +288,23 @@ export class Worker<T = unknown> implements AsyncDisposable {
     try {
       // An earlier handler of the same batch may have blocked the event loop.
       job.check();
-      await this.#core.perform(claim, () => this.#handler(job));
+      const handled = session.runHandler(() => this.#core.perform(claim, () => this.#handler(job)));
+      await (this.#options.handleSignals ? race(handled, [this.#abandoned.signal]) : handled);
     } catch (error) {
+      if (this.#abandoned.signal.aborted) this.#report(error, job);
       failure = { error };
     }
     unsubscribe();
+    const settling = this.#settle(claim, job, failure);
+    this.#settling.add(settling);
     try {
-      const [outcome, error] = await this.#settle(claim, job, failure);
+      const [outcome, error] = await settling;
       complete?.(outcome, error);
     } catch (error) {
       complete?.(error instanceof Lost ? (this.#core.sessions.isClosed ? "cancelled" : "lost") : "error", error);
       this.#report(error, job);
     } finally {
+      this.#settling.delete(settling);
       session.removeClaim(claim);
     }
   }

@@ -5,10 +5,10 @@ import { test } from "node:test";
 
 import { TestServer } from "baton-client/testing";
 
-import { connect, run, server, unique, waiters } from "./support.js";
+import { connect, run, server, unique, until, waiters } from "./support.js";
 
 /** Runs an ES module until it exits by itself, and returns its output. `later` calls back only if the process is kept alive. */
-async function program(body: string): Promise<string> {
+async function program(body: string, signal?: AbortSignal): Promise<string> {
   const source = `
     import { Client } from "baton-client";
     const client = new Client();
@@ -19,6 +19,7 @@ async function program(body: string): Promise<string> {
     env,
     cwd: __dirname,
     timeout: 60_000,
+    signal,
   });
   assert.equal(stderr, "");
   return stdout.trim();
@@ -45,6 +46,44 @@ for (const [name, start] of Object.entries(KEEPERS)) {
     assert.equal(await program(`${start} later(async () => { await end(); console.log("ended"); });`), "ended");
   });
 }
+
+test("with handleSignals, SIGTERM lets the running job finish, claims no other, and ends the process", async (t) => {
+  const queue = (await connect(t)).queue(unique());
+  await queue.pushMany([{ payload: 1 }, { payload: 2 }]);
+  const body = `
+    const terminate = () => new Promise((resolve) => process.once("SIGTERM", resolve).kill(process.pid));
+    await client.queue("${queue.name}").work(terminate, { handleSignals: true }).done;
+    console.log(process.listenerCount("SIGTERM") + process.listenerCount("SIGINT"));`;
+  assert.equal(await program(body), "0");
+  const { available, claimed } = await queue.stats();
+  assert.deepEqual([available, claimed], [1, 0]);
+});
+
+test("a second signal ends the grace, and the job of a handler that ignores it is returned without an attempt", async (t) => {
+  const queue = (await connect(t)).queue(unique());
+  await queue.push(1);
+  await program(`
+    const hang = () => new Promise(() => ["SIGINT", "SIGTERM"].forEach((signal) => process.kill(process.pid, signal)));
+    client.queue("${queue.name}").work(hang, { handleSignals: true, grace: Infinity, onError() {} });`);
+  assert.equal(await new Promise((resolve) => queue.work((job) => resolve(job.attempt))), 1);
+});
+
+test("a process that hangs with concurrent handlers still loses its jobs", async (t) => {
+  const queue = (await connect(t)).queue(unique());
+  await queue.setPolicy({ backoff: 1 });
+  await queue.pushMany([{ payload: 1 }, { payload: 2 }]);
+  const hung = program(
+    `
+    const hang = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    let started = 0;
+    const handler = () => new Promise(() => ++started === 2 && setImmediate(hang));
+    new Client({ ttl: 1500 }).queue("${queue.name}").work(handler, { concurrency: 2 });`,
+    t.signal,
+  );
+  await until(async () => (await queue.stats()).claimed === 2);
+  const redelivered = new Promise((resolve) => queue.work((job) => resolve(job.attempt)));
+  assert.equal(await Promise.race([redelivered, hung]), 2);
+});
 
 test("an awaited lock keeps the process alive", async (t) => {
   const client = await connect(t);

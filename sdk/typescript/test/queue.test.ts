@@ -1,9 +1,32 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 
-import { detached, Invalid, JobFailed, Lost, QueueFull, type ClientOptions, type Queue, type QueueStats } from "baton-client";
+import {
+  detached,
+  Invalid,
+  JobFailed,
+  Lost,
+  PartlyPushed,
+  QueueFull,
+  type ClientOptions,
+  type Queue,
+  type QueueStats,
+} from "baton-client";
 
-import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, server, unique, until } from "./support.js";
+import {
+  aborted,
+  block,
+  collect,
+  connect,
+  expireSession,
+  Gate,
+  interceptOnce,
+  mock,
+  post,
+  server,
+  unique,
+  until,
+} from "./support.js";
 
 async function newQueue<T = unknown>(t: TestContext, options?: ClientOptions): Promise<Queue<T>> {
   return (await connect(t, options)).queue<T>(unique());
@@ -54,6 +77,27 @@ test("keys deduplicate, delays postpone and groups block", async (t) => {
   assert.deepEqual(await queue.stats(), { available: 1, claimed: 0, delayed: 1, blocked: 1, dead: 0, idleWorkers: 0 });
 });
 
+test("a bulk push above the request limit keeps its order", async (t) => {
+  const queue = await newQueue<string>(t);
+  const pushed = await queue.pushMany(["a", "b", "c", "d", "e", "f"].map((letter) => ({ payload: letter.repeat(400_000) })));
+  const seen: string[] = [];
+  queue.work((job) => seen.push(`${job.payload[0]} ${job.id}`));
+  await drained(queue);
+  assert.deepEqual(
+    seen,
+    pushed.map(({ id }, index) => `${"abcdef"[index]} ${id}`),
+  );
+});
+
+test("a bulk push that fails in a later part reports the jobs that it has pushed", async (t) => {
+  const queue = await newQueue(t);
+  await queue.setPolicy({ capacity: 3 });
+  const error = await queue.pushMany(Array(5).fill({ payload: "é".repeat(200_000) })).catch((error: unknown) => error);
+  assert.ok(error instanceof PartlyPushed && error.cause instanceof QueueFull);
+  assert.match(error.message, /^the first 2 of 5 jobs were pushed, and the rest were not: /);
+  assert.equal(await queue.cancel(error.pushed.map(({ id }) => id)), 2);
+});
+
 test("a policy's capacity applies until null restores the default", async (t) => {
   const queue = await newQueue(t);
   assert.deepEqual(await queue.setPolicy({ capacity: 1, backoff: 5 }), { capacity: 1, backoff: 5 });
@@ -72,6 +116,34 @@ test("a worker runs as many handlers as its concurrency, and claims no more", as
   gate.open();
   assert.equal(available, 2);
   await drained(queue);
+});
+
+test("a synchronous handler's job is acknowledged before the next starts, and claims that must wait are returned", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const queue = await newQueue<number>(t, { endpoints: proxy.endpoint });
+  await queue.pushMany([1100, 0, 0].map((payload) => ({ payload })));
+  const count = (action: string): number => proxy.calls.filter(({ path }) => path === `/v1/queue/${action}`).length;
+  const beforeNext = new Promise((resolve) => {
+    queue.work((job) => (job.payload > 0 ? block(job.payload) : resolve([count("acknowledge"), count("return")])), {
+      concurrency: 3,
+    });
+  });
+  assert.deepEqual(await beforeNext, [1, 2]);
+});
+
+test("handlers that resume together and block for longer than the TTL in total keep their session", async (t) => {
+  const [queue, gate] = [await newQueue(t, { ttl: 2000 }), new Gate()];
+  await queue.pushMany(Array(10).fill({ payload: 1 }));
+  let runs = 0;
+  const errors: unknown[] = [];
+  const handler = async (): Promise<void> => {
+    if (++runs === 10) gate.open();
+    await gate.opened;
+    block(250);
+  };
+  queue.work(handler, { concurrency: 10, onError: (error) => errors.push(error) });
+  await drained(queue);
+  assert.deepEqual([runs, errors], [10, []]);
 });
 
 test("results are written with the acknowledgement", async (t) => {
