@@ -104,6 +104,9 @@ tests:
       - { series: 'baton_problems{job="baton", instance="a", kind="schedule_overdue"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="service_unhealthy"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="unowned_shards"}', values: 1x15 }
+      - { series: 'baton_problems{job="baton", instance="a", kind="overdue_claims"}', values: 1x15 }
+      - { series: 'baton_problems{job="baton", instance="a", kind="schedule_skipping"}', values: 1x15 }
+      - { series: 'baton_problems{job="baton", instance="a", kind="failing_shards"}', values: 1x15 }
     promql_expr_test:
       - { expr: *firing, eval_time: 1m, exp_samples: [] }
       - expr: *firing
@@ -119,6 +122,9 @@ tests:
           - { labels: '{alertname="BatonScheduleOverdue"}', value: 1 }
           - { labels: '{alertname="BatonServiceUnhealthy"}', value: 1 }
           - { labels: '{alertname="BatonShardsUnowned"}', value: 1 }
+          - { labels: '{alertname="BatonOverdueClaims"}', value: 1 }
+          - { labels: '{alertname="BatonScheduleSkipping"}', value: 1 }
+          - { labels: '{alertname="BatonShardsFailing"}', value: 1 }
 
   - name: an alert survives a scrape without a leader, and resolves with its problem
     interval: 1m

@@ -177,6 +177,14 @@ groups:
           summary: "Queues with dead-lettered jobs: {{ $value }}"
           description: "Run `batonctl status`, and revive or discard the jobs."
 
+      - alert: BatonOverdueClaims
+        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="overdue_claims"}[1m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queues with jobs that are still claimed long after their time limit: {{ $value }}"
+          description: "Run `batonctl status`, and restart the hung workers."
+
       - alert: BatonScheduleFailing
         expr: max by (job) (max_over_time(baton_problems{job="baton", kind="schedule_failing"}[1m])) > 0
         for: 5m
@@ -191,6 +199,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Schedules that are overdue or cannot run: {{ $value }}"
+          description: "Run `batonctl status` for the reason."
+
+      - alert: BatonScheduleSkipping
+        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="schedule_skipping"}[1m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Schedules that keep skipping ticks: {{ $value }}"
           description: "Run `batonctl status` for the reason."
 
       - alert: BatonServiceUnhealthy
@@ -208,6 +224,14 @@ groups:
         annotations:
           summary: "Shard groups with unowned shards: {{ $value }}"
           description: "Run `batonctl status`, and start or undrain workers."
+
+      - alert: BatonShardsFailing
+        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="failing_shards"}[1m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Shard groups whose handlers fail: {{ $value }}"
+          description: "Run `batonctl status`, which names a worker and its error. Fix or drain the worker."
 
       - alert: BatonHoldsExpiring
         expr: sum by (job, lock) (increase(baton_lock_holds_expired_total{job="baton"}[15m])) > 0

@@ -9,7 +9,7 @@ use jiff::tz::TimeZoneDatabase;
 use serde::{Deserialize, Serialize};
 
 use super::tally::Tally;
-use super::timetable::{Missed, Timetable, ahead_of_clock};
+use super::timetable::{Due, Missed, Timetable, ahead_of_clock};
 use crate::parse_decimal;
 
 /// A cron job's record, stored as JSON. Field names are part of the stored format.
@@ -157,6 +157,14 @@ pub fn describe(
         }
         None => Some(run(RunResult::Unknown, "not recorded")),
     };
+    // A run in progress holds the lock, so no later tick can start. A tick that is still due is not skipped yet.
+    if let Some(timetable) = timetable.as_ref().filter(|_| is_running) {
+        info.skips = match timetable.due(missed, last, now) {
+            Due::Missed(tick) => timetable.count(last, tick),
+            Due::Now(tick) => timetable.count(last, tick.saturating_sub(1)),
+            Due::At(_) | Due::Never => 0,
+        };
+    }
     let is_abandoned = |timetable: &Timetable| {
         timetable
             .after(last)

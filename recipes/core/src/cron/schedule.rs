@@ -30,6 +30,8 @@ pub const PER_QUEUE_MAX: usize = 10_000;
 const NAME_MAX: usize = 255;
 /// Maximum size of a payload, in bytes.
 const PAYLOAD_MAX: usize = 64 << 10;
+/// The reason for skipping a tick of a schedule that forbids overlaps.
+pub const OVERLAP_REASON: &str = "the previous job is still in the queue";
 
 /// The keys of one schedule.
 #[derive(Clone, Debug)]
@@ -142,9 +144,17 @@ pub struct Progress {
     /// The results of the jobs before `job`, each as of the tick that followed it.
     #[serde(default, skip_serializing_if = "Tally::is_empty")]
     pub tally: Tally,
+    /// Read through [`skips`](Self::skips), because a leader of an earlier release drops this field.
+    #[serde(default)]
+    skips: u32,
 }
 
 impl Progress {
+    /// Returns the number of consecutive skipped ticks, up to `tick`.
+    pub fn skips(&self) -> u32 {
+        self.skips.max(self.skipped.is_some().into())
+    }
+
     fn starting(last: u64) -> Self {
         Self {
             last,
@@ -385,12 +395,14 @@ impl Schedule<'_> {
 
     /// Returns the transaction that skips all ticks up to `tick`.
     pub fn skip(&self, tick: u64, reason: String) -> TxnRequest {
+        let (before, skipped) = (self.progress(), self.timetable.count(self.last, tick));
         let progress = Progress {
             last: tick,
             tick: Some(tick),
             skipped: Some(reason),
             problem: None,
-            ..self.progress()
+            skips: before.skips().saturating_add(skipped),
+            ..before
         };
         self.stored.advance(&progress, Vec::new())
     }

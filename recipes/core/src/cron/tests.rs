@@ -355,3 +355,27 @@ fn a_record_describes_only_the_run_that_the_job_key_names() {
     assert_eq!(result("7200"), Some(RunResult::Unknown));
     assert_eq!(result("7250"), None);
 }
+
+#[test]
+fn a_running_cron_job_skips_the_ticks_that_can_no_longer_run() {
+    let skips = |missed, is_running| {
+        let hourly = parse("@hourly", "").unwrap();
+        let record = Record::new(&hourly, missed, 3600, None, Tally::default());
+        let (now, zones) = (4 * 3600 + 60, TimeZoneDatabase::none());
+        describe("job", b"3600", &record, is_running, now, &zones).skips
+    };
+    let policies = [Missed::Skip, Missed::Last, Missed::All];
+    assert_eq!(policies.map(|missed| skips(missed, true)), [3, 2, 0]);
+    assert_eq!(skips(Missed::Skip, false), 0);
+}
+
+#[test]
+fn progress_of_an_earlier_release_counts_its_skipped_tick() {
+    let skips = |skipped: &str| {
+        let json =
+            format!(r#"{{"last":9,"tick":9,"skipped":{skipped},"job":null,"problem":null}}"#);
+        let progress: schedule::Progress = serde_json::from_str(&json).unwrap();
+        progress.skips()
+    };
+    assert_eq!((skips("null"), skips("\"missed\"")), (0, 1));
+}

@@ -20,6 +20,8 @@ const CORRECTION_MIN: i64 = 3 * 3600;
 const TWO_DAYS: i64 = 2 * 86400;
 /// Bounds the search for a tick, because all matching times may fall into skipped hours.
 const TRANSITIONS_MAX: usize = 1000;
+/// Bounds the counting of ticks, because a long outage can miss millions.
+const COUNTED_MAX: usize = 1000;
 
 /// A cron expression and its time zone.
 #[derive(Clone, Debug)]
@@ -156,6 +158,13 @@ impl Timetable {
             Due::Missed(_) => self.after(now),
             Due::Never => None,
         }
+    }
+
+    /// Returns the number of ticks after `last` and up to `end`, but at most 1000.
+    pub(super) fn count(&self, last: u64, end: u64) -> u32 {
+        let ticks = std::iter::successors(self.after(last), |tick| self.after(*tick));
+        let ticks = ticks.take_while(|tick| *tick <= end).take(COUNTED_MAX);
+        ticks.count() as u32
     }
 
     /// Returns the latest tick up to `end`, by binary search from the earlier tick `tick`.

@@ -237,6 +237,7 @@ async fn totals(viewer: &Viewer<'_>, survey: &Survey) -> pb::Totals {
         jobs.behind += stats.behind;
         jobs.dead += stats.dead;
         jobs.waiting += stats.waiting;
+        jobs.completed += stats.completed;
     }
     let service = |it: &pb::ServiceInfo| resource::new(ResourceKind::Service, &it.service);
     let group = |it: &pb::GroupInfo| resource::new(ResourceKind::Group, &it.group);

@@ -8,6 +8,7 @@ use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::schedule_run::Result as RunResult;
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
 use baton_recipes_core::cron::Timetable;
+use baton_recipes_core::cron::schedule::OVERLAP_REASON;
 use baton_recipes_core::wait_queue::foreign::ForeignKey;
 
 use super::lock_status::{LockStatus, Usage};
@@ -18,6 +19,9 @@ const THRESHOLD_DEFAULT: Duration = Duration::from_secs(60);
 
 /// How long a job may be available without a worker. Workers that poll are invisible between their calls.
 const WORKERS_GRACE: Duration = Duration::from_secs(5);
+
+/// Number of consecutive skipped ticks from which a schedule has a problem.
+const SKIPS_MIN: u32 = 3;
 
 /// Number of resources that the message of a deadlock names.
 const NAMED_MAX: usize = 5;
@@ -93,10 +97,12 @@ impl Survey {
         problems.extend(waited_for.filter_map(|it| lock(it, thresholds)));
         for info in &self.queues {
             problems.extend(backlog(info, thresholds).into_iter().chain(dead_jobs(info)));
+            problems.extend(overdue_claims(info));
         }
         problems.extend(self.schedules.iter().filter_map(schedule));
         problems.extend(self.services.iter().filter_map(service));
         problems.extend(self.shard_groups.iter().filter_map(shard_group));
+        problems.extend(self.shard_groups.iter().filter_map(failing_shards));
         problems
     }
 }
@@ -106,6 +112,15 @@ fn count(number: impl Into<u64>, noun: &str) -> String {
     match number.into() {
         1 => format!("1 {noun}"),
         number => format!("{number} {noun}s"),
+    }
+}
+
+/// Appends the start of a failure's reason to `text`, unless the reason is empty.
+fn with_reason(text: String, reason: &str) -> String {
+    let reason: String = reason.chars().take(QUOTED_MAX).collect();
+    match reason.is_empty() {
+        true => text,
+        false => format!("{text}: {reason:?}"),
     }
 }
 
@@ -217,6 +232,18 @@ fn dead_jobs(info: &pb::QueueInfo) -> Option<pb::Problem> {
     Some(of(&queue, Kind::DeadJobs, Severity::Warning, &rest))
 }
 
+fn overdue_claims(info: &pb::QueueInfo) -> Option<pb::Problem> {
+    (info.overdue > 0).then(|| {
+        let rest = format!(
+            "has {} still claimed long after the time limit: find the hung workers with \
+             `batonctl queue jobs NAME --state claimed` and restart them",
+            count(info.overdue, "job")
+        );
+        let queue = resource::new(ResourceKind::Queue, &info.queue);
+        of(&queue, Kind::OverdueClaims, Severity::Warning, &rest)
+    })
+}
+
 pub(super) fn schedule_resource(info: &pb::ScheduleInfo) -> pb::Resource {
     let (name, queue) = info
         .schedule
@@ -241,22 +268,34 @@ fn schedule(info: &pb::ScheduleInfo) -> Option<pb::Problem> {
         let is_failure = |run: &&pb::ScheduleRun| {
             !matches!(run.result(), RunResult::Skipped | RunResult::Unknown)
         };
-        let failure = info.last_run.iter().filter(is_failure);
-        let detail = failure.flat_map(|run| run.detail.chars());
-        let detail: String = detail.take(QUOTED_MAX).collect();
+        let failure = info.last_run.as_ref().filter(is_failure);
         let failed = match info.failures {
             1 => "failed in its last run".to_owned(),
             runs => format!("failed in its last {runs} runs"),
         };
-        let rest = match detail.is_empty() {
-            true => failed,
-            false => format!("{failed}: {detail:?}"),
-        };
+        let rest = with_reason(failed, failure.map_or("", |run| &run.detail));
         (Kind::ScheduleFailing, rest)
+    } else if info.skips >= SKIPS_MIN {
+        (Kind::ScheduleSkipping, skipping(info))
     } else {
         return None;
     };
     Some(of(&schedule_resource(info), kind, Severity::Warning, &rest))
+}
+
+/// Describes the skipped ticks of a schedule, with their cause and its remedy.
+fn skipping(info: &pb::ScheduleInfo) -> String {
+    let is_cron_job = info.schedule.as_ref().is_some_and(|it| it.queue.is_empty());
+    let cause = match info.last_run.as_ref().map_or("", |run| &run.detail) {
+        _ if is_cron_job => ", because a run is still in progress: `batonctl describe lock NAME` shows where. Stop the run if it \
+                             is stuck, or lengthen the interval"
+            .to_owned(),
+        OVERLAP_REASON => format!(
+            ", because {OVERLAP_REASON}: check the queue's workers, cancel the job if it is stuck, or lengthen the interval"
+        ),
+        reason => format!(" ({reason}): fix the cause, or set `--missed last` to run late ticks"),
+    };
+    format!("has skipped {} ticks in a row{cause}", info.skips)
 }
 
 fn service(info: &pb::ServiceInfo) -> Option<pb::Problem> {
@@ -277,6 +316,20 @@ fn shard_group(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
         let rest = format!("has {unowned} of {}, and {workers}", info.shards);
         let group = resource::new(ResourceKind::ShardGroup, &info.group);
         of(&group, Kind::UnownedShards, Severity::Critical, &rest)
+    })
+}
+
+fn failing_shards(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
+    (info.failing > 0).then(|| {
+        let shards = count(info.failing, "shard");
+        let mut rest = format!("has {shards} whose handler has recently failed");
+        if let Some(it) = &info.failure {
+            let example = format!("shard {:?} on worker {:?}", it.shard, it.worker);
+            rest = format!("{rest} ({})", with_reason(example, &it.error));
+        }
+        rest += ": check the worker's log, then fix or drain the worker";
+        let group = resource::new(ResourceKind::ShardGroup, &info.group);
+        of(&group, Kind::FailingShards, Severity::Warning, &rest)
     })
 }
 
@@ -316,6 +369,46 @@ mod tests {
         let expected = Some(("backup", Duration::from_secs(3600)));
         assert_eq!(run_interval(&info(RunResult::Running)), expected);
         assert_eq!(run_interval(&info(RunResult::Succeeded)), None);
+    }
+
+    #[test]
+    fn a_schedule_is_a_problem_from_its_third_skipped_tick_unless_it_is_paused() {
+        let message = |skips, paused| {
+            let info = pb::ScheduleInfo {
+                schedule: Some(pb::Schedule {
+                    queue: "q".to_owned(),
+                    name: "s".to_owned(),
+                    paused: Some(paused),
+                    ..Default::default()
+                }),
+                last_run: Some(pb::ScheduleRun {
+                    detail: OVERLAP_REASON.to_owned(),
+                    ..Default::default()
+                }),
+                skips,
+                ..Default::default()
+            };
+            schedule(&info).map(|it| it.message)
+        };
+        assert_eq!((message(2, false), message(3, true)), (None, None));
+        let start =
+            r#"schedule "s" of queue "q" has skipped 3 ticks in a row, because the previous job"#;
+        assert!(message(3, false).unwrap().starts_with(start));
+    }
+
+    #[test]
+    fn a_failing_shard_is_reported_with_its_worker_and_error() {
+        let mut info = pb::ShardGroupSummary::default();
+        assert_eq!(failing_shards(&info), None);
+        info.failing = 1;
+        info.failure = Some(pb::ShardFailure {
+            shard: "7".to_owned(),
+            worker: "w".to_owned(),
+            error: "disk\nfull".to_owned(),
+            count: 2,
+        });
+        let message = failing_shards(&info).unwrap().message;
+        assert!(message.contains(r#"(shard "7" on worker "w": "disk\nfull")"#));
     }
 
     #[test]

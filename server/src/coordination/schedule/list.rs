@@ -209,6 +209,7 @@ pub(super) async fn describe(
             ..stored.spec.clone().unwrap_or_default().schedule
         }),
         last_run: last_run(core, keys, &progress, revision).await,
+        skips: progress.skips(),
         ..pb::ScheduleInfo::default()
     };
     tally(core, keys, &progress, revision)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::TxnRequest;
-use baton_recipes_core::cron::schedule::{Keys, Schedule, is_spec, specs};
+use baton_recipes_core::cron::schedule::{Keys, OVERLAP_REASON, Schedule, is_spec, specs};
 use baton_recipes_core::cron::{Due, ahead_of_clock};
 use baton_recipes_core::priority::Priority;
 use bytes::Bytes;
@@ -222,7 +222,7 @@ impl Scheduler<'_> {
         };
         if schedule.overlap_key().is_some_and(exists) {
             return self
-                .commit(schedule.skip(tick, "the previous job is still in the queue".to_owned()))
+                .commit(schedule.skip(tick, OVERLAP_REASON.to_owned()))
                 .await;
         }
         self.reserve_room(keys)?;

@@ -12,15 +12,18 @@ use crate::coordination::inspect::{LockStatus, Survey};
 use crate::telemetry::metrics::{ByName, Text};
 
 /// The problems of recipes. Those of the cluster itself have etcd's metrics.
-const PROBLEMS: [Kind; 10] = [
+const PROBLEMS: [Kind; 13] = [
     Kind::Backlog,
     Kind::DeadJobs,
     Kind::Deadlock,
+    Kind::FailingShards,
     Kind::LockBlocked,
     Kind::LongHold,
     Kind::NoWorkers,
+    Kind::OverdueClaims,
     Kind::ScheduleFailing,
     Kind::ScheduleOverdue,
+    Kind::ScheduleSkipping,
     Kind::ServiceUnhealthy,
     Kind::UnownedShards,
 ];
@@ -85,6 +88,9 @@ fn write_locks(text: &mut Text, locks: &[LockStatus], mut table: ByName<LockGaug
 struct QueueGauges {
     /// In the order of [`JOB_STATES`].
     jobs: [u64; JOB_STATES.len()],
+    /// Not among `jobs`, whose sum is the unfinished work.
+    retained: u64,
+    overdue: u64,
     idle_workers: u64,
     paused: u64,
     oldest_age_ms: u64,
@@ -104,6 +110,8 @@ fn write_queues(text: &mut Text, queues: &[pb::QueueInfo], mut table: ByName<Que
         for (total, count) in gauges.jobs.iter_mut().zip(jobs) {
             *total += count;
         }
+        gauges.retained += stats.completed;
+        gauges.overdue += queue.overdue;
         gauges.idle_workers += stats.waiting;
         gauges.paused += u64::from(queue.paused);
         gauges.oldest_age_ms = gauges.oldest_age_ms.max(queue.oldest_age_ms());
@@ -116,6 +124,14 @@ fn write_queues(text: &mut Text, queues: &[pb::QueueInfo], mut table: ByName<Que
         }
     }
     let by = ("queue", &table);
+    let help = "Completed jobs that are retained.";
+    gauge(text, by, "baton_queue_retained_jobs", help, |it| {
+        it.retained
+    });
+    let help = "Jobs that are still claimed long after their time limit.";
+    gauge(text, by, "baton_queue_overdue_claims", help, |it| {
+        it.overdue
+    });
     let help = "Workers waiting for a job.";
     gauge(text, by, "baton_queue_waiting", help, |it| it.idle_workers);
     gauge(text, by, "baton_queue_paused", "Paused queues.", |it| {
@@ -132,6 +148,7 @@ struct ScheduleGauges {
     /// The earliest among the schedules that have succeeded.
     last_success_ms: Option<u64>,
     failures: u32,
+    skips: u32,
 }
 
 fn write_schedules(
@@ -146,6 +163,7 @@ fn write_schedules(
         let own = Some(info.last_success_ms).filter(|time| *time != 0);
         gauges.last_success_ms = gauges.last_success_ms.into_iter().chain(own).min();
         gauges.failures = gauges.failures.max(info.failures);
+        gauges.skips = gauges.skips.max(info.skips);
     }
     let by = ("schedule", &table);
     let name = "baton_schedule_last_success_timestamp_seconds";
@@ -155,6 +173,8 @@ fn write_schedules(
     });
     let help = "Runs that have failed since the last success.";
     gauge(text, by, "baton_schedule_failures", help, |it| it.failures);
+    let help = "Consecutive ticks that were skipped.";
+    gauge(text, by, "baton_schedule_skips", help, |it| it.skips);
 }
 
 fn write_problems(text: &mut Text, problems: &[pb::Problem]) {

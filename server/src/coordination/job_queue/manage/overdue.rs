@@ -1,0 +1,82 @@
+//! Claims that have outlasted their time limit.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::job_queue::{Dir, Keys, Run};
+use baton_recipes_core::session_holds::ended_key;
+use baton_recipes_core::txn::{self, response::pairs};
+
+use crate::base::clock::millis;
+use crate::coordination::Coordinator;
+use crate::coordination::job_queue::queue::now;
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+
+/// How long a claim may outlast its time limit. This covers the server's own enforcement, even across a failover.
+const GRACE: Duration = Duration::from_secs(15);
+
+/// Counts the overdue claims of a queue whose policy has the time limit `time_limit_ms`.
+pub(super) async fn count(
+    coordinator: &Coordinator,
+    keys: &Keys,
+    time_limit_ms: Option<u32>,
+) -> Result<u64, RpcError> {
+    let reads = [Dir::Claim, Dir::Run].map(|dir| txn::range(keys.all(dir)));
+    let request = txn::when(Vec::new(), reads.to_vec());
+    let (found, _) = scan::internal_txn(coordinator.core(), &request).await?;
+    let runs = pairs(&found, 1).iter();
+    let runs: BTreeMap<_, _> = runs.map(|it| (keys.id(Dir::Run, &it.key), it)).collect();
+    let now = now(coordinator);
+    let run_of = |claim: &KeyValue| {
+        let pair = runs.get(&keys.id(Dir::Claim, &claim.key))?;
+        Run::of_claim(pair, claim.create_revision)
+    };
+    let is_overdue = |claim: &&KeyValue| match run_of(claim) {
+        Some(run) => is_past(run.deadline, now),
+        None => {
+            let held = coordinator.wait_queues.since(claim.mod_revision);
+            exceeds(held, time_limit_ms) && is_sdk_session(coordinator, claim.lease)
+        }
+    };
+    Ok(pairs(&found, 0).iter().filter(is_overdue).count() as u64)
+}
+
+/// Whether an enforced deadline has clearly passed. Both times are Unix milliseconds.
+fn is_past(deadline: Option<u64>, now: u64) -> bool {
+    deadline.is_some_and(|deadline| now.saturating_sub(deadline) >= millis(GRACE))
+}
+
+/// Whether a claim has clearly outlasted a limit that the server does not enforce. The margin is wide, because the worker may have a
+/// longer limit of its own, which the server does not know.
+fn exceeds(held: Duration, time_limit_ms: Option<u32>) -> bool {
+    time_limit_ms.is_some_and(|limit| held >= Duration::from_millis(limit.into()) * 2 + GRACE)
+}
+
+/// Whether `lease` is from OpenSession. An SDK renews such a session even if a handler hangs. Every other worker ends its claims at
+/// the limit or extends them on purpose, and an extension leaves no trace in the store.
+fn is_sdk_session(coordinator: &Coordinator, lease: i64) -> bool {
+    let state = coordinator.core().state().read();
+    state.lease_of(&ended_key(lease)) == Some(lease)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_enforced_limit_is_overdue_after_the_grace_period() {
+        assert!(!is_past(Some(1000), 15_999));
+        assert!(is_past(Some(1000), 16_000));
+        assert!(!is_past(Some(u64::MAX), 16_000));
+        assert!(!is_past(None, u64::MAX));
+    }
+
+    #[test]
+    fn an_unenforced_limit_is_overdue_after_twice_its_length_and_the_grace_period() {
+        assert!(!exceeds(Duration::from_secs(134), Some(60_000)));
+        assert!(exceeds(Duration::from_secs(135), Some(60_000)));
+        assert!(!exceeds(Duration::MAX, None));
+    }
+}
