@@ -6,6 +6,7 @@
 //! drained/<id>             exists while an operator drains the worker
 //! owners/<shard>/<lease>   a `ShardOwner`, on the owner's lease; it has the form of a lock, so write guards apply
 //! last/<shard>             the `ShardWorker` that was granted the shard last, which may get it back
+//! failures/<shard>/<id>    a `ShardFailure` with only its error; the key's version is the number of consecutive failures
 //! ```
 
 use bytes::Bytes;
@@ -29,6 +30,13 @@ pub enum Key<'a> {
     Owner(&'a str),
     /// The last owner of this shard.
     Last(&'a str),
+    /// The failures of a worker on a shard.
+    Failure {
+        /// Name of the shard.
+        shard: &'a str,
+        /// ID of the worker.
+        worker: &'a str,
+    },
 }
 
 /// Returns the group of a key and the key's role in it.
@@ -43,6 +51,10 @@ pub fn parse(key: &[u8]) -> Option<(&str, Key<'_>)> {
         Some(("drained", id)) => Key::Drained(id),
         Some(("owners", owner)) => Key::Owner(owner.split_once('/')?.0),
         Some(("last", shard)) => Key::Last(shard),
+        Some(("failures", failure)) => {
+            let (shard, worker) = failure.split_once('/')?;
+            Key::Failure { shard, worker }
+        }
         _ => return None,
     };
     Some((group, key))
@@ -121,6 +133,16 @@ impl Keys {
     pub fn last(&self, shard: &str) -> Bytes {
         format!("{}last/{shard}", self.root).into()
     }
+
+    /// Returns the range of all failures.
+    pub fn failures(&self) -> Range {
+        keys::range(format!("{}failures", self.root).as_bytes())
+    }
+
+    /// Returns the key of a worker's failures on a shard.
+    pub fn failure(&self, shard: &str, worker: &str) -> Bytes {
+        format!("{}failures/{shard}/{worker}", self.root).into()
+    }
 }
 
 #[cfg(test)]
@@ -136,6 +158,13 @@ mod tests {
             (keys.drained("w"), Key::Drained("w")),
             (keys.owner("7", -31), Key::Owner("7")),
             (keys.last("7"), Key::Last("7")),
+            (
+                keys.failure("7", "w"),
+                Key::Failure {
+                    shard: "7",
+                    worker: "w",
+                },
+            ),
         ] {
             assert_eq!(parse(&key), Some((keys.name(), expected)));
         }

@@ -17,6 +17,8 @@ const NAME_BYTES_MAX: usize = 128;
 const ALL_NAMES_BYTES_MAX: usize = 512 << 10;
 const ADDRESS_BYTES_MAX: usize = 256;
 const WEIGHT_MAX: u32 = 10_000;
+/// Maximum number of characters in the error of a failure.
+pub const ERROR_CHARS_MAX: usize = 1000;
 
 /// A broken rule, described for the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -2,12 +2,12 @@
 
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
-use baton_proto::v1::{ShardOwner, ShardWorker};
+use baton_proto::v1::{ShardFailure, ShardOwner, ShardWorker};
 use bytes::Bytes;
 use prost::Message;
 
 use super::keys::Keys;
-use super::rules::{Invalid, check_worker};
+use super::rules::{ERROR_CHARS_MAX, Invalid, check_worker};
 use crate::txn::{
     delete, delete_prefix, if_attached, if_created, if_modified, nested, op, or_get, put, when,
 };
@@ -45,13 +45,51 @@ pub(super) fn for_worker(keys: &Keys, id: &str, lease: i64, mut ops: Vec<Request
     nested(when(vec![if_attached(&key, lease)], ops))
 }
 
-/// Stores the next state of an ownership, or deletes the ownership if there is none.
-pub(super) fn advance(key: &Bytes, mod_revision: i64, next: Option<&ShardOwner>) -> RequestOp {
+/// Stores the next state of an ownership, or deletes the ownership if there is none. `failure` is written with it.
+pub(super) fn advance(
+    key: &Bytes,
+    mod_revision: i64,
+    next: Option<&ShardOwner>,
+    failure: Option<RequestOp>,
+) -> RequestOp {
     let write = match next {
         Some(owner) => rewrite(key, Some(owner.encode_to_vec().into())),
         None => delete(key),
     };
-    nested(when(vec![if_modified(key, mod_revision)], vec![write]))
+    let writes = failure.into_iter().chain([write]).collect();
+    nested(when(vec![if_modified(key, mod_revision)], writes))
+}
+
+/// Counts a failure of `worker` on a shard.
+pub(super) fn failure(keys: &Keys, shard: &str, worker: &str, error: &str) -> RequestOp {
+    let failure = ShardFailure {
+        error: error.chars().take(ERROR_CHARS_MAX).collect(),
+        ..ShardFailure::default()
+    };
+    put(
+        &keys.failure(shard, worker),
+        failure.encode_to_vec().into(),
+        0,
+    )
+}
+
+/// Counts a failure if the ownership still exists. Must precede the ownership's [`release`] in the same transaction, so that a
+/// repeated release counts once.
+pub fn record_failure(keys: &Keys, owner: &ShardOwner, error: &str) -> RequestOp {
+    let key = keys.owner(&owner.shard, owner.session);
+    let failure = failure(keys, &owner.shard, &owner.worker, error);
+    nested(when(
+        vec![if_created(&key, owner.fencing_token)],
+        vec![failure],
+    ))
+}
+
+/// Deletes `key` unless it has changed.
+pub(super) fn expire(key: &Bytes, mod_revision: i64) -> RequestOp {
+    nested(when(
+        vec![if_modified(key, mod_revision)],
+        vec![delete(key)],
+    ))
 }
 
 /// Deletes `key` if `absent` does not exist.

@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use super::{owner_of, read_internally};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
+use crate::base::feature_level::{self, WITH_JOB_OPTIONS};
 use crate::base::log_throttle::LogThrottle;
 use crate::coordination::common::events::Events;
 use crate::coordination::common::leader_task::while_leader;
@@ -145,9 +146,11 @@ impl Controller<'_> {
             // A lease that no longer exists has lost its keys too.
             false => core.lease_view().ttl(lease).unwrap_or_default(),
         };
+        let records_failures = feature_level::of_cluster(&core.state().read()) >= WITH_JOB_OPTIONS;
         let mut writes: Vec<(String, TxnRequest)> = Vec::new();
         for (name, group) in &mut self.groups {
             if group.due().is_some_and(|due| due <= now) {
+                group.set_records_failures(records_failures);
                 let txns = group.step(now, ttl_of).into_iter();
                 writes.extend(txns.map(|txn| (name.clone(), txn)));
                 yield_now().await;

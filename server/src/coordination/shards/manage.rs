@@ -11,7 +11,7 @@ use baton_recipes_core::txn::{self, compare_and_swap};
 use prost::Message;
 use tokio::task::consume_budget;
 
-use super::{config_of, existing_config, owner_of, summary};
+use super::{config_of, existing_config, failure_of, owner_of, summary};
 use crate::base::feature_level::WITH_SESSIONS;
 use crate::coordination::common::dedup::with_note;
 use crate::coordination::{Coordinator, read};
@@ -22,6 +22,8 @@ use crate::rpc::error::RpcError;
 const SUMMARIES_MAX: usize = 100;
 /// Maximum number of groups in one page.
 const PAGE_MAX: usize = 1000;
+/// Maximum number of failures in a group's description.
+const FAILURES_MAX: usize = 200;
 
 pub(crate) async fn set(
     coordinator: &Coordinator,
@@ -84,6 +86,7 @@ pub(crate) async fn get(
             }
             Some(Key::Drained(id)) => workers.entry(id.to_owned()).or_default().draining = true,
             Some(Key::Owner(_)) => info.owners.extend(owner_of(pair)),
+            Some(Key::Failure { .. }) => info.failures.extend(failure_of(pair)),
             Some(Key::Last(_)) | None => {}
         }
         consume_budget().await;
@@ -103,6 +106,8 @@ pub(crate) async fn get(
         worker.worker.get_or_insert_default().id = id;
         info.workers.push(worker);
     }
+    info.failures.truncate(FAILURES_MAX);
+    info.failures.sort_by(|a, b| a.worker.cmp(&b.worker));
     if !request.with_owners {
         info.owners.clear();
     }

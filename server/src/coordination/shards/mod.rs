@@ -37,6 +37,19 @@ fn owner_of(pair: &KeyValue) -> Option<pb::ShardOwner> {
     })
 }
 
+/// Parses the key of a failure. Returns `None` for any other key.
+fn failure_of(pair: &KeyValue) -> Option<pb::ShardFailure> {
+    let (_, Key::Failure { shard, worker }) = shards::parse(&pair.key)? else {
+        return None;
+    };
+    Some(pb::ShardFailure {
+        shard: shard.to_owned(),
+        worker: worker.to_owned(),
+        count: u32::try_from(pair.version).unwrap_or(u32::MAX),
+        ..Message::decode(pair.value.clone()).ok()?
+    })
+}
+
 /// Parses the key of a configuration. A malformed one has no shards.
 fn config_of(pair: &KeyValue) -> pb::ShardGroupConfig {
     Message::decode(pair.value.clone()).unwrap_or_default()

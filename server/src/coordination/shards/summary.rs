@@ -2,12 +2,12 @@
 
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::v1 as pb;
-use baton_recipes_core::shards::{self, Keys};
+use baton_recipes_core::shards::{self, Key, Keys};
 use baton_recipes_core::txn;
 use baton_state_machine::KeyRange;
 use tokio::task::consume_budget;
 
-use super::{config_of, read_internally};
+use super::{config_of, failure_of, read_internally};
 use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
@@ -59,7 +59,37 @@ pub(super) async fn of(
         summary.unowned += u32::from(count(&owners) == 0);
         consume_budget().await;
     }
+    add_failures(core, keys, &mut summary).await?;
     Ok(Some(summary))
+}
+
+async fn add_failures(
+    core: &Core,
+    keys: &Keys,
+    summary: &mut pb::ShardGroupSummary,
+) -> Result<(), RpcError> {
+    let (key, range_end) = keys.failures();
+    let all = RangeRequest {
+        key,
+        range_end,
+        keys_only: true,
+        ..RangeRequest::default()
+    };
+    let (found, _) = read_internally(core, all).await?;
+    let mut last = None;
+    for pair in &found {
+        if let Some((_, Key::Failure { shard, .. })) = shards::parse(&pair.key) {
+            summary.failing += u32::from(last.replace(shard) != Some(shard));
+        }
+        consume_budget().await;
+    }
+    if let Some(latest) = found.iter().max_by_key(|it| it.mod_revision) {
+        summary.failure = scan::pair(core, &latest.key)
+            .await?
+            .as_ref()
+            .and_then(failure_of);
+    }
+    Ok(())
 }
 
 pub(crate) async fn all(core: &Core) -> Result<Vec<pb::ShardGroupSummary>, RpcError> {

@@ -1,7 +1,9 @@
 //! The calls of a worker: joining, SyncShards and ReleaseShards.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::shard_owner::State as Ownership;
@@ -11,7 +13,7 @@ use baton_recipes_core::shards::{self, Keys, WORKERS_MAX};
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 use tokio::task::consume_budget;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::owner_of;
@@ -23,12 +25,17 @@ use crate::coordination::common::lease::{
     RENEWALS_PER_TTL, check_session, millis, safe_after_renewal,
 };
 use crate::coordination::discovery::presence::Presence;
+use crate::coordination::job_queue::step::has_job_options;
 use crate::coordination::locks::wait_queue::keys_under;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of shards that one transaction releases.
 const RELEASE_BATCH_MAX: usize = 256;
+/// Delay of a release whose failures cannot be stored. The leader grants those shards again at once.
+const UNRECORDED_FAILURE_DELAY: Duration = Duration::from_millis(500);
+/// The error of a failure that the worker does not explain.
+const UNREQUESTED: &str = "the worker released the shard without being asked to";
 
 /// Validates a request to join `group`, and returns the registration to write. Concurrent joins can exceed the limit by a few.
 pub(crate) fn admit(
@@ -126,6 +133,7 @@ pub(crate) async fn sync(
         unchanged: snapshot.version == request.version,
         is_member: snapshot.is_member,
         safe_ms: millis(safe),
+        has_job_options: has_job_options(coordinator),
     };
     if response.unchanged {
         return Ok(response);
@@ -155,10 +163,61 @@ pub(crate) async fn release(
 ) -> Result<pb::ReleaseShardsResponse, RpcError> {
     let (keys, lease) = (Keys::new(&request.group)?, check_session(request.session)?);
     shards::check_release(&request.shards)?;
+    // This member may not have applied the grant, the request to release or the worker's departure yet.
+    coordinator.core().read_barrier().await?;
     for batch in request.shards.chunks(RELEASE_BATCH_MAX) {
-        let batch = batch.iter().map(|it| (it.shard.as_str(), it.fencing_token));
-        let (rpc, txn) = (&coordinator.rpc, shards::release(&keys, lease, batch));
-        rpc.write_planned(caller, txn, Priority::Release, 0).await?;
+        let write = |failures: Vec<RequestOp>| {
+            let batch = batch.iter().map(|it| (it.shard.as_str(), it.fencing_token));
+            let mut txn = shards::release(&keys, lease, batch);
+            txn.success.splice(..0, failures);
+            coordinator
+                .rpc
+                .write_planned(caller, txn, Priority::Release, 0)
+        };
+        let failures = failures(coordinator, &keys, lease, batch, &request.error).await?;
+        let has_failures = !failures.is_empty();
+        match write(failures).await {
+            // A release must not depend on free space, or on the permission to write a further key.
+            Err(RpcError::NoSpace | RpcError::QuotaExceeded(_) | RpcError::PermissionDenied)
+                if has_failures =>
+            {
+                sleep(UNRECORDED_FAILURE_DELAY).await;
+                write(Vec::new()).await?
+            }
+            written => written?,
+        };
     }
     Ok(pb::ReleaseShardsResponse {})
+}
+
+/// Returns the writes that count a failure for each of the `released` shards that a member gives up.
+async fn failures(
+    coordinator: &Coordinator,
+    keys: &Keys,
+    lease: i64,
+    released: &[pb::OwnedShard],
+    error: &str,
+) -> Result<Vec<RequestOp>, RpcError> {
+    if !has_job_options(coordinator) {
+        return Ok(Vec::new());
+    }
+    // By shard, because a transaction must not write a key twice.
+    let (core, mut writes) = (coordinator.core(), BTreeMap::new());
+    for shard in released {
+        let pair = scan::pair(core, &keys.owner(&shard.shard, lease)).await?;
+        let owner = pair.as_ref().and_then(owner_of);
+        let Some(owner) = owner.filter(|it| it.fencing_token == shard.fencing_token) else {
+            continue;
+        };
+        let error = match (owner.state(), error) {
+            // A revocation has counted its own failure.
+            (Ownership::Revoked, _) | (Ownership::Releasing, "") => continue,
+            (Ownership::Owned, "") => UNREQUESTED,
+            (_, error) => error,
+        };
+        if core.state().read().lease_of(&keys.worker(&owner.worker)) == Some(lease) {
+            writes.insert(&shard.shard, shards::record_failure(keys, &owner, error));
+        }
+    }
+    Ok(writes.into_values().collect())
 }

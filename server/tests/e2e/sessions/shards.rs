@@ -46,6 +46,17 @@ async fn revision(client: &Client) -> i64 {
     response.into_inner().header.expect("a header").revision
 }
 
+/// Returns the worker, the count and the error of each failure.
+async fn failures(client: &Client) -> Vec<(String, u32, String)> {
+    let request = pb::GetShardGroupRequest {
+        group: GROUP.into(),
+        ..Default::default()
+    };
+    let info = baton(client).get_shard_group(request).await;
+    let failures = info.expect("a group").into_inner().failures.into_iter();
+    failures.map(|it| (it.worker, it.count, it.error)).collect()
+}
+
 struct Worker {
     client: Client,
     session: Session,
@@ -101,10 +112,15 @@ impl Worker {
     }
 
     async fn release(&self, shards: Vec<pb::OwnedShard>) {
+        self.release_with(shards, "").await;
+    }
+
+    async fn release_with(&self, shards: Vec<pb::OwnedShard>, error: &str) {
         let request = pb::ReleaseShardsRequest {
             group: GROUP.into(),
             session: self.session.id,
             shards,
+            error: error.into(),
         };
         let released = baton(&self.client).release_shards(request).await;
         released.expect("a release");
@@ -182,6 +198,7 @@ async fn an_owner_that_ignores_the_request_loses_the_shard_after_its_last_deadli
     until("the revocation", extend).await;
     b.until_has(1, 0).await;
     assert!(Instant::now() > deadline);
+    assert!(failures(client).await[0].2.contains("drain timeout"));
     a.until_has(1, 0).await;
 }
 
@@ -226,6 +243,32 @@ async fn a_drained_worker_hands_back_its_shards() {
     let [_, asked] = b.until_has(0, 2).await;
     b.release(asked).await;
     a.until_has(4, 0).await;
+    assert_eq!(failures(fixture.client()).await, []);
+}
+
+#[tokio::test]
+async fn shards_that_a_worker_gives_up_move_and_count_as_one_failure_each() {
+    let fixture = group_of(1, counted(4)).await;
+    let (a, b, owned) = pair(fixture.client()).await;
+    for _ in 0..2 {
+        b.release_with(vec![owned[0].clone(); 2], "broken").await;
+        b.release(vec![owned[1].clone()]).await;
+    }
+    a.until_has(4, 0).await;
+    let errors = [
+        "broken",
+        "the worker released the shard without being asked to",
+    ];
+    let expected = errors.map(|error| ("b".to_owned(), 1, error.to_owned()));
+    assert_eq!(failures(fixture.client()).await, expected);
+    let list = pb::ListShardGroupsRequest {
+        with_summaries: true,
+        ..Default::default()
+    };
+    let listed = baton(fixture.client()).list_shard_groups(list).await;
+    let summary = listed.expect("a list").into_inner().summaries.remove(0);
+    assert_eq!(summary.failing, 2);
+    assert_eq!(summary.failure.expect("a failure").worker, "b");
 }
 
 #[tokio::test]
