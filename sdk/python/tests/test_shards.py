@@ -149,6 +149,41 @@ def test_a_failed_handler_is_logged_and_restarted_despite_a_failed_release(proxy
     assert "ValueError: broken" in caplog.text
 
 
+def failures(group):
+    return [(failure.worker, failure.error) for failure in group.info().failures]
+
+
+def test_a_shard_leaves_the_worker_whose_handler_raises(client, name):
+    def fail(shard):
+        raise OSError("read-only \udc80")
+
+    group = client.shards(name)
+    group.configure(count=2)
+    with group.worker(fail, worker_id="bad"), group.worker(idle, worker_id="good"):
+        eventually(lambda: counts(group) == {"bad": 0, "good": 2})
+        eventually(lambda: ("bad", "OSError: read-only ?") in failures(group))
+
+
+def test_a_hung_handler_loses_its_shard_and_does_not_block_the_next_grant(client, name, monkeypatch):
+    monkeypatch.setattr("baton.aio._shard_worker._HANDLER_WAIT", 0.05)
+    group, handler = client.shards(name, count=1), Handler()
+    with group.worker(handler, worker_id="a", stall_timeout=0.1):
+        assert loss_code(handler.next()) == "TIME_LIMIT"
+        eventually(lambda: failures(group) == [("a", "the handler of an earlier ownership is still running")])
+        assert handler.shards.empty()
+        handler.finish.set()
+
+
+def test_a_heartbeat_restarts_the_stall_timeout(client, name):
+    handler = Handler()
+    handler.finish.set()
+    with client.shards(name, count=1).worker(handler, stall_timeout=3600):
+        shard = handler.next()
+        ownership = shard._inner._ownership
+        before = ownership.expiry
+        eventually(lambda: shard.heartbeat() or ownership.expiry > before)
+
+
 def test_a_replaced_worker_ends_with_lost(client, other, name):
     handler = Handler()
     handler.finish.set()

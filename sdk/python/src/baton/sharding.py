@@ -72,6 +72,16 @@ class ShardWorkerInfo:
 
 
 @dataclass(frozen=True)
+class ShardFailure:
+    """A worker's recent failure to work on a shard. `count` is the number of consecutive failures."""
+
+    shard: str
+    worker: str
+    error: str
+    count: int
+
+
+@dataclass(frozen=True)
 class ShardGroupInfo:
     """The configuration and the workers of a group. `unowned` is the number of shards without an owner."""
 
@@ -81,3 +91,4 @@ class ShardGroupInfo:
     rejoin_delay: float
     workers: tuple[ShardWorkerInfo, ...]
     unowned: int
+    failures: tuple[ShardFailure, ...] = ()

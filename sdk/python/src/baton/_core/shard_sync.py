@@ -16,6 +16,7 @@ from .transport import ATTEMPT_TIMEOUT, Request
 from .wire import Json
 
 _RELEASE_BATCH = 1000
+_ERROR_MAX = 1000
 
 
 def is_transient(error: BatonError) -> bool:
@@ -36,6 +37,23 @@ class Ownership(Entry):
         self.release_requested._subscribe(self.stopping._set)
         self._deadline = deadline
         self._expired = False
+        self._stall_timeout = math.inf
+        self.is_released = False
+
+    def expect_heartbeats(self, timeout: float) -> None:
+        self._stall_timeout = timeout
+        self.limit(timeout, Lost(f"the handler sent no heartbeat for {timeout:g} s", "TIME_LIMIT"))
+
+    def heartbeat(self) -> None:
+        """Restarts the stall timeout, unless it has ended. Any thread may call it."""
+        if (time := now()) < self.expiry:
+            self.expiry = time + self._stall_timeout
+
+    def own_fault(self) -> str:
+        """Describes a loss that the server does not know of, so that only a release moves the shard. Else empty."""
+        loss = self.error()
+        is_local = self._expired or (loss and self._overdue and loss.reason == self._overdue.reason)
+        return loss.reason if loss and is_local else ""
 
     def loss(self) -> Lost | None:
         if error := super().loss():
@@ -77,7 +95,10 @@ class ShardSync:
         # The number of ownerships that are not released yet.
         self._unfinished = 0
         self._done = Signal()
-        self._unreleased: list[Json] = []
+        # By the error to report, which is empty for a handoff.
+        self._unreleased: dict[str, list[Json]] = {}
+        # Whether the server records failures, and backs off before it grants a failed shard again.
+        self.tracks_failures = False
         self._releasing = Slots(1)
 
     def leave(self) -> None:
@@ -141,6 +162,7 @@ class ShardSync:
                 failures += 1
                 continue
             version, failures = response.get("version", "0"), 0
+            self.tracks_failures = bool(response.get("has_job_options"))
             self._apply(response, sent + int(response.get("safe_ms", 0)) / 1000)
             self._left = not response.get("is_member")
             self._stop_if_done()
@@ -163,13 +185,23 @@ class ShardSync:
         for ownership in self._listed.values():
             ownership.extend(deadline)
 
-    async def release(self, ownership: Ownership) -> None:
-        """Ends an ownership, retrying for as long as the session lives. Concurrent releases share a call."""
-        self._unreleased.append({"shard": ownership.shard, "fencing_token": str(ownership.token)})
+    async def release(self, ownership: Ownership, error: str) -> None:
+        """Ends an ownership once, retrying while the session lives. Concurrent releases with one error share a call."""
+        if ownership.is_released:
+            return
+        ownership.is_released = True
+        ownership.end()
+        # The server would refuse a lone surrogate.
+        error = error[:_ERROR_MAX].encode(errors="replace").decode() if self.tracks_failures else ""
+        self._unreleased.setdefault(error, []).append({"shard": ownership.shard, "fencing_token": str(ownership.token)})
         await self._releasing.acquire(math.inf)
         try:
-            body = {**self._scope, "shards": self._unreleased[:_RELEASE_BATCH]}
-            del self._unreleased[:_RELEASE_BATCH]
+            shards = self._unreleased.pop(error, [])
+            if rest := shards[_RELEASE_BATCH:]:
+                self._unreleased[error] = rest
+            body: Json = {**self._scope, "shards": shards[:_RELEASE_BATCH]}
+            if error:
+                body["error"] = error
             await supervise(f"the shard release of {self._scope}", lambda: self._send_release(body))
         finally:
             self._releasing.release()

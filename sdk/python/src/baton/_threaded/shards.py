@@ -52,6 +52,10 @@ class Shard:
         """Raises `Lost` if the ownership is unsafe, or `Handoff` if the shard must move. Does no IO."""
         self._inner.check()
 
+    def heartbeat(self) -> None:
+        """Reports progress, which restarts the worker's `stall_timeout`. Does no IO."""
+        self._inner.heartbeat()
+
     def put(self, key: Data, value: Data) -> None:
         """Writes a key, like `write`."""
         self._run(lambda: self._inner.put(key, value))
@@ -82,12 +86,15 @@ class ShardWorker:
         worker_id: str | None,
         address: str,
         weight: int,
+        stall_timeout: float | None = None,
     ) -> None:
         if not callable(handler) or inspect.iscoroutinefunction(handler):
             raise Invalid(f"invalid handler {handler!r}: expected a plain function; use baton.aio for coroutines")
         self._run = run
         self._handler = handler
-        self._inner = group.worker(self._dispatch, worker_id=worker_id, address=address, weight=weight)
+        self._inner = group.worker(
+            self._dispatch, worker_id=worker_id, address=address, weight=weight, stall_timeout=stall_timeout
+        )
         self.id: str = self._inner.id
         """The worker's ID in the group."""
         self._threads = threads = Threads("baton-shard", sys.maxsize)
@@ -121,7 +128,7 @@ class ShardWorker:
         outcome: asyncio.Future[BaseException | None] = loop.create_future()
         context = contextvars.copy_context()
         self._threads.submit(lambda: loop.call_soon_threadsafe(outcome.set_result, context.run(self._call, shard)))
-        # A thread cannot be cancelled, and the shard is released only after the handler has returned.
+        # A thread cannot be cancelled, and the worker must know when the handler has returned.
         raised = await uncancellable(outcome)
         if isinstance(raised, Exception):
             raise raised
@@ -144,19 +151,34 @@ class ShardGroup:
         self._inner = inner
 
     def worker(
-        self, handler: Callable[[Shard], object], *, worker_id: str | None = None, address: str = "", weight: int = 1
+        self,
+        handler: Callable[[Shard], object],
+        *,
+        worker_id: str | None = None,
+        address: str = "",
+        weight: int = 1,
+        stall_timeout: float | None = None,
     ) -> ShardWorker:
         """Starts a worker in the background, which calls `handler` concurrently for each shard it owns.
 
         A stable `worker_id` gets its shards back within the group's `rejoin_delay`. Routers see `address`.
+        With `stall_timeout`, the worker gives up a shard whose handler does not call `heartbeat` for that many seconds.
         """
-        return ShardWorker(self._run, self._inner, handler, worker_id, address, weight)
+        return ShardWorker(self._run, self._inner, handler, worker_id, address, weight, stall_timeout)
 
     def run(
-        self, handler: Callable[[Shard], object], *, worker_id: str | None = None, address: str = "", weight: int = 1
+        self,
+        handler: Callable[[Shard], object],
+        *,
+        worker_id: str | None = None,
+        address: str = "",
+        weight: int = 1,
+        stall_timeout: float | None = None,
     ) -> None:
         """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
-        with self.worker(handler, worker_id=worker_id, address=address, weight=weight) as worker:
+        with self.worker(
+            handler, worker_id=worker_id, address=address, weight=weight, stall_timeout=stall_timeout
+        ) as worker:
             worker.wait()
         self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))
 

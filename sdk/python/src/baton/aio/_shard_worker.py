@@ -6,6 +6,7 @@ import asyncio
 import math
 import os
 import random
+import traceback
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from typing import Any
 
@@ -24,6 +25,8 @@ from ._worker import is_handler_of
 
 _RESTART_DELAY_MIN = 0.5
 _RESTART_DELAY_MAX = 30.0
+# How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up.
+_HANDLER_WAIT = 2.0
 
 
 class Shard:
@@ -55,6 +58,10 @@ class Shard:
         if self._ownership.release_requested.is_set():
             raise Handoff(f"shard {self.id!r} is being handed off")
 
+    def heartbeat(self) -> None:
+        """Reports progress, which restarts the worker's `stall_timeout`. Does no IO."""
+        self._ownership.heartbeat()
+
     async def put(self, key: Data, value: Data) -> None:
         """Writes a key, like `write`."""
         await self._hold.put(key, value)
@@ -85,6 +92,7 @@ class ShardWorker:
         worker_id: str | None,
         address: str,
         weight: int,
+        stall_timeout: float | None = None,
     ) -> None:
         self.id: str = f"~{os.urandom(8).hex()}" if worker_id is None else worker_id
         """The worker's ID in the group."""
@@ -93,8 +101,11 @@ class ShardWorker:
         self._prepare = prepare
         self._handler = handler
         self._registration = {"id": self.id, "address": address, "weight": wire.count("weight", weight)}
-        # The task of each shard's latest ownership, which its successor waits for.
-        self._latest: dict[str, asyncio.Task[None]] = {}
+        self._stall_timeout = stall_timeout
+        if stall_timeout is not None:
+            wire.seconds("stall_timeout", stall_timeout, positive=True)
+        # The running handler of each shard, which can outlive its ownership.
+        self._handlers: dict[str, asyncio.Task[Exception | None]] = {}
         self._restart_delays: dict[str, float] = {}
         self._started = False
         self._error: Exception | None = None
@@ -189,8 +200,7 @@ class ShardWorker:
 
         def start(ownership: Ownership) -> None:
             ownership.depend_on(self._enclosure.tenures)
-            task = engine.spawn(self._own(sync, ownership, self._latest.get(ownership.shard)))
-            self._latest[ownership.shard] = task
+            task = engine.spawn(self._own(sync, ownership))
             tasks.add(task)
             task.add_done_callback(tasks.discard)
 
@@ -218,30 +228,39 @@ class ShardWorker:
                 await uncancellable(asyncio.wait(tuple(tasks)))
             await session.release(pin)
 
-    async def _own(self, sync: ShardSync, ownership: Ownership, previous: asyncio.Task[None] | None) -> None:
-        if previous:
-            await wait_any(math.inf, previous)
+    async def _own(self, sync: ShardSync, ownership: Ownership) -> None:
+        deadline, error = now() + _HANDLER_WAIT, ""
+        while (previous := self._handlers.get(ownership.shard)) and not previous.done():
+            if ownership.stopping.is_set():
+                break
+            if not await wait_any(deadline, previous, ownership.stopping):
+                error = "the handler of an earlier ownership is still running"
+                log.warning("giving up shard %r of group %r: %s", ownership.shard, self._group, error)
+                break
         ownership.signal_loss()
-        if not ownership.stopping.is_set() and not self._stopping.is_set():
-            await self._handle(ownership)
-        else:
-            await ownership.stopping.wait()
-        ownership.end()
-        await sync.release(ownership)
-        if self._latest[ownership.shard] is asyncio.current_task():
-            del self._latest[ownership.shard]
+        if not error:
+            if not ownership.stopping.is_set() and not self._stopping.is_set():
+                error = await self._handle(sync, ownership)
+            else:
+                await ownership.stopping.wait()
+        await sync.release(ownership, error or ownership.own_fault())
 
-    async def _handle(self, ownership: Ownership) -> None:
-        """Runs the handler, and backs off if it ended without being asked to."""
+    async def _handle(self, sync: ShardSync, ownership: Ownership) -> str:
+        """Runs the handler. Returns the error to report if it ended without being asked to."""
         shard, began = Shard(self._engine, ownership), now()
+        if self._stall_timeout:
+            ownership.expect_heartbeats(self._stall_timeout)
         with self._engine().handling(self, f"shard {shard.id!r} of group {self._group!r}", ownership):
-            handler = asyncio.ensure_future(self._call(shard))
+            handler = self._handlers[shard.id] = asyncio.ensure_future(self._call(shard))
             try:
-                await wait_any(math.inf, handler, ownership.lost)
+                while not await wait_any(ownership.expiry, handler, ownership.lost):
+                    ownership.signal_loss()
             finally:
                 if handler.cancel():
                     ownership.lose(Lost("the worker was cancelled", "RELEASED"))
-                    await uncancellable(wait_any(math.inf, handler))
+                    await uncancellable(self._outwait(sync, ownership, handler))
+                if self._handlers.get(shard.id) is handler:
+                    del self._handlers[shard.id]
         raised = None if handler.cancelled() else handler.result()
         last_delay = self._restart_delays.pop(shard.id, 0)
         if loss := ownership.error():
@@ -251,10 +270,24 @@ class ShardWorker:
             log.error("the handler of shard %r of group %r failed", shard.id, self._group, exc_info=raised)
         elif not asked:
             log.warning("the handler of shard %r of group %r returned without being asked to", shard.id, self._group)
-        if not asked:
+        if asked:
+            return ""
+        if not sync.tracks_failures:
+            # The stall timeout must not cut the backoff short.
+            ownership.expiry = math.inf
             doubled = 2 * last_delay if now() - began < _RESTART_DELAY_MAX else 0
             delay = self._restart_delays[shard.id] = min(max(doubled, _RESTART_DELAY_MIN), _RESTART_DELAY_MAX)
             await ownership.stopping.wait(delay * random.uniform(0.5, 1.0))
+        if raised:
+            return "".join(traceback.format_exception_only(type(raised), raised)).strip()
+        return "the handler returned early"
+
+    async def _outwait(self, sync: ShardSync, ownership: Ownership, handler: asyncio.Task[Exception | None]) -> None:
+        """Waits for the handler of a lost ownership, but does not let it keep the shard from moving."""
+        if (error := ownership.own_fault()) and not await wait_any(now() + _HANDLER_WAIT, handler):
+            log.warning("giving up shard %r of group %r, whose handler hangs: %s", ownership.shard, self._group, error)
+            await sync.release(ownership, error)
+        await wait_any(math.inf, handler)
 
     async def _call(self, shard: Shard) -> Exception | None:
         try:

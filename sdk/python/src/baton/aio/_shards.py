@@ -10,7 +10,7 @@ from .._core import wire
 from .._core.engine import EngineRef
 from .._core.wire import Json
 from ..errors import Invalid
-from ..sharding import ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo
+from ..sharding import ShardFailure, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo
 from ._shard_worker import Shard, ShardWorker
 from ._view import View
 
@@ -66,14 +66,16 @@ class ShardGroup:
         worker_id: str | None = None,
         address: str = "",
         weight: int = 1,
+        stall_timeout: float | None = None,
     ) -> ShardWorker:
         """Returns a worker that calls `handler` concurrently for each shard it owns.
 
         A stable `worker_id` gets its shards back within the group's `rejoin_delay`. Routers see `address`.
+        With `stall_timeout`, the worker gives up a shard whose handler does not call `heartbeat` for that many seconds.
         """
         if not callable(handler):
             raise Invalid(f"invalid handler {handler!r}: expected a coroutine function")
-        return ShardWorker(self._engine, self._name, self._prepare, handler, worker_id, address, weight)
+        return ShardWorker(self._engine, self._name, self._prepare, handler, worker_id, address, weight, stall_timeout)
 
     async def run(
         self,
@@ -82,9 +84,12 @@ class ShardGroup:
         worker_id: str | None = None,
         address: str = "",
         weight: int = 1,
+        stall_timeout: float | None = None,
     ) -> None:
         """Runs a worker until the client is closed. Cancellation stops the worker gracefully."""
-        async with self.worker(handler, worker_id=worker_id, address=address, weight=weight) as worker:
+        async with self.worker(
+            handler, worker_id=worker_id, address=address, weight=weight, stall_timeout=stall_timeout
+        ) as worker:
             await worker.wait()
         await self._engine().finish_close(asyncio.current_task())
 
@@ -115,6 +120,7 @@ class ShardGroup:
             config.get("rejoin_delay_ms", 0) / 1000,
             tuple(map(_worker_info, found.get("workers", ()))),
             found.get("unowned", 0),
+            tuple(map(_failure, found.get("failures", ()))),
         )
 
     async def drain(self, worker_id: str, *, undo: bool = False) -> bool:
@@ -158,6 +164,10 @@ class ShardGroup:
 def _owner(found: Json) -> ShardOwner:
     token = int(found["fencing_token"])
     return ShardOwner(found["shard"], found["worker"], found.get("address", ""), token, found.get("state", "OWNED"))
+
+
+def _failure(found: Json) -> ShardFailure:
+    return ShardFailure(found["shard"], found["worker"], found.get("error", ""), found.get("count", 0))
 
 
 def _worker_info(found: Json) -> ShardWorkerInfo:
