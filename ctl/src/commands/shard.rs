@@ -1,5 +1,6 @@
 //! `batonctl shard`: runs a command for each owned shard, and manages shard groups.
 
+mod heartbeat;
 mod manage;
 mod show;
 mod work;

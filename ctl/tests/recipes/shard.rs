@@ -106,6 +106,18 @@ async fn a_command_that_exits_is_restarted_with_a_greater_token() {
 }
 
 #[tokio::test]
+async fn a_stalled_command_is_killed_and_shown_as_a_failure() {
+    let server = with_group("--count=1").await;
+    let script = "touch $BATON_HEARTBEAT_FILE && echo $$; exec sleep 600";
+    let mut worker = worker(&server, "--id=a --stall-timeout=300ms", script);
+    wait_for_exit(worker.read_pid().await).await;
+    // The next command starts after the release.
+    worker.read_pid().await;
+    let shown = server.ok("shard show g").await.out;
+    assert!(shown.contains("the handler sent no heartbeat"), "{shown}");
+}
+
+#[tokio::test]
 async fn a_second_signal_cuts_the_handoff_short() {
     let server = with_group("--count=1 --drain-timeout=1h").await;
     let mut worker = worker(&server, "--grace=0", STUBBORN);

@@ -1,14 +1,19 @@
-//! Runs a worker's handler for one ownership: never twice at once for a shard, and with a backoff if it ends on its own.
+//! Runs a worker's handler for one ownership: never twice at once for a shard, and reports it if it fails or hangs.
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::simulation::chance;
+use baton_client::v1;
+use baton_recipes_core::shards::ERROR_CHARS_MAX;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::shard::Shard;
@@ -18,44 +23,88 @@ use crate::{Error, LossReason};
 
 const RESTART_DELAY_MIN: Duration = Duration::from_millis(500);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
+/// How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up.
+const HANDLER_WAIT: Duration = Duration::from_secs(2);
 
 type Function = dyn Fn(Shard) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
 
 /// A shard's last restart delay. Its handler runs under the lock.
 type Slot = Arc<tokio::sync::Mutex<Duration>>;
 
+/// Passes the shards that are to be released to their term, each with the error to report.
+#[derive(Clone)]
+pub(super) struct Releaser {
+    pub(super) sender: mpsc::UnboundedSender<(v1::OwnedShard, String)>,
+    /// Whether the server records failures, and backs off before it grants a failed shard again.
+    pub(super) tracks_failures: bool,
+}
+
+impl Releaser {
+    fn release(&self, shard: &Shard, error: &str) {
+        shard.end(LossReason::Released);
+        let owned = v1::OwnedShard {
+            shard: shard.id().to_owned(),
+            fencing_token: shard.token().revision(),
+            ..v1::OwnedShard::default()
+        };
+        // A term that has ended releases its shards by closing its session.
+        let _ = self
+            .sender
+            .send((owned, error.chars().take(ERROR_CHARS_MAX).collect()));
+    }
+}
+
 /// The application's handler, which all sessions of a worker share.
 pub(super) struct Handler {
     group: String,
     function: Box<Function>,
     stop_timeout: Duration,
+    stall_timeout: Option<Duration>,
     /// The work in which the worker runs.
     pub(super) enclosing: Enclosing,
     slots: Mutex<BTreeMap<String, Slot>>,
 }
 
 impl Handler {
-    pub(super) fn new(group: &str, function: Box<Function>, stop_timeout: Duration) -> Self {
+    pub(super) fn new(
+        group: &str,
+        function: Box<Function>,
+        stop_timeout: Duration,
+        stall_timeout: Option<Duration>,
+    ) -> Self {
         Self {
             group: group.to_owned(),
             function,
             stop_timeout,
+            stall_timeout,
             enclosing: Enclosing::current(),
             slots: Mutex::default(),
         }
     }
 
-    /// Returns the shard once it can be released.
-    pub(super) async fn own(self: Arc<Self>, shard: Shard) -> Shard {
+    /// Runs the handler and releases the shard. Returns once the handler has ended, which can be after the release.
+    pub(super) async fn own(self: Arc<Self>, shard: Shard, releaser: Releaser) {
         let id = shard.id().to_owned();
         let slot = self.slots.lock().entry(id.clone()).or_default().clone();
-        let mut delay = slot.lock_owned().await;
+        let mut delay = tokio::select! {
+            biased;
+            delay = slot.lock_owned() => delay,
+            () = shard.stopping() => return releaser.release(&shard, &self.own_fault(&shard).unwrap_or_default()),
+            () = sleep(HANDLER_WAIT) => {
+                return self.give_up(&shard, &releaser, "the handler of an earlier ownership is still running");
+            }
+        };
+        let mut error = None;
         if shard.check().is_ok()
             && let Ok(_running) = shard.grant().begin_work()
         {
-            *delay = self.run(&shard, *delay).await;
+            (*delay, error) = self.run(&shard, &releaser, *delay).await;
         }
-        shard.end(LossReason::Released);
+        // After an early release, this one has no effect.
+        releaser.release(
+            &shard,
+            &error.or_else(|| self.own_fault(&shard)).unwrap_or_default(),
+        );
         let mut slots = self.slots.lock();
         // The map and this guard have one reference each. Any other belongs to a later ownership that waits.
         if delay.is_zero() && slots.get(&id).map(Arc::strong_count) == Some(2) {
@@ -64,30 +113,91 @@ impl Handler {
         // Dropped under the lock, so that the next ownership counts correctly.
         drop(delay);
         drop(slots);
-        shard
     }
 
-    /// Runs the handler, and backs off if it ended without being asked to. Returns the restart delay, or zero.
-    async fn run(&self, shard: &Shard, last_delay: Duration) -> Duration {
-        let started = Instant::now();
-        let (enclosing, holder) = (self.enclosing.clone(), Arc::new(shard.clone()));
-        let result = enclosing.enclose(holder, None, self.call(shard)).await;
-        let what = format!("shard {:?} of group {:?}", shard.id(), self.group);
+    fn describe(&self, shard: &Shard) -> String {
+        format!("shard {:?} of group {:?}", shard.id(), self.group)
+    }
+
+    fn give_up(&self, shard: &Shard, releaser: &Releaser, error: &str) {
+        tracing::warn!(target: OUTAGE, "{}: {error}; giving the shard up", self.describe(shard));
+        releaser.release(shard, error);
+    }
+
+    /// Describes a loss that the server does not know of, so that only a release moves the shard.
+    fn own_fault(&self, shard: &Shard) -> Option<String> {
+        match (shard.check(), self.stall_timeout) {
+            (Err(Error::Lost(LossReason::TimeLimit)), Some(timeout)) => {
+                Some(format!("the handler sent no heartbeat for {timeout:?}"))
+            }
+            (Err(Error::Lost(reason @ LossReason::NotExtended)), _) => Some(reason.to_string()),
+            _ => None,
+        }
+    }
+
+    /// Runs the handler. Returns the restart delay or zero, and the error to report if the handler ended without being asked to.
+    async fn run(
+        self: &Arc<Self>,
+        shard: &Shard,
+        releaser: &Releaser,
+        last_delay: Duration,
+    ) -> (Duration, Option<String>) {
+        let (started, what) = (Instant::now(), self.describe(shard));
+        let result = self.supervise(shard, releaser).await;
         if let Err(stop) = shard.check() {
             if let Error::Lost(reason) = &stop {
+                let reason = self.own_fault(shard).unwrap_or_else(|| reason.to_string());
                 tracing::warn!(target: OUTAGE, "{what} is lost: {reason}");
             } else if let Some(error) = result.err().filter(|it| !it.ends_with(&stop.to_string())) {
                 tracing::warn!(target: OUTAGE, "{what}: the handler failed during the handoff: {error}");
             }
-            return Duration::ZERO;
+            return (Duration::ZERO, None);
+        }
+        shard.set_stall_timeout(None);
+        let error = result
+            .err()
+            .unwrap_or_else(|| "the handler returned early".to_owned());
+        if releaser.tracks_failures {
+            tracing::warn!(target: OUTAGE, "{what}: {error}; restarting in another worker or after a backoff");
+            return (Duration::ZERO, Some(error));
         }
         let delay = restart_delay(last_delay, started.elapsed());
         let pause = delay / 2 + delay * (chance() % 500) as u32 / 1000;
-        let error = result.err();
-        let error = error.as_deref().unwrap_or("the handler returned early");
         tracing::warn!(target: OUTAGE, "{what}: {error}; restarting in {pause:.1?}");
         let _ = timeout(pause, shard.stopping()).await;
-        delay
+        (delay, Some(error))
+    }
+
+    /// Runs the handler in a task of its own, so that the shard can be given up even if the handler blocks its thread.
+    async fn supervise(self: &Arc<Self>, shard: &Shard, releaser: &Releaser) -> Result<(), String> {
+        shard.set_stall_timeout(self.stall_timeout);
+        let (this, holder, mut task) = (self.clone(), Arc::new(shard.clone()), JoinSet::new());
+        task.spawn(async move {
+            this.enclosing
+                .clone()
+                .enclose(holder.clone(), None, this.call(&holder))
+                .await
+        });
+        let watchdog = async {
+            while let Some(left) = shard.until_stall().filter(|_| shard.is_held()) {
+                let _ = timeout(left, shard.lost()).await;
+            }
+            if shard.until_stall() == Some(Duration::ZERO) {
+                shard.end(LossReason::TimeLimit);
+            }
+            shard.lost().await;
+            if let Some(error) = self.own_fault(shard) {
+                sleep(HANDLER_WAIT).await;
+                self.give_up(shard, releaser, &error);
+            }
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            // The task is cancelled only if the runtime shuts down.
+            Some(ended) = task.join_next() => ended.unwrap_or(Ok(())),
+            never = watchdog => never,
+        }
     }
 
     async fn call(&self, shard: &Shard) -> Result<(), String> {

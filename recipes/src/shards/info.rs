@@ -95,6 +95,8 @@ pub struct ShardGroupInfo {
     pub unowned: u32,
     /// The owner of each owned shard, in key order.
     pub owners: Vec<ShardOwner>,
+    /// Up to 200 recent failures that keep shards away from workers, ordered by worker.
+    pub failures: Vec<v1::ShardFailure>,
 }
 
 /// A worker in a [`ShardGroupInfo`].
@@ -156,6 +158,7 @@ impl ShardGroupInfo {
             rejoin_delay: Duration::from_millis(config.rejoin_delay_ms.unwrap_or(0).into()),
             workers: workers.map(ShardWorkerInfo::decode).collect(),
             unowned: info.unowned,
+            failures: info.failures,
             owners: owners.filter_map(ShardOwner::decode).collect(),
         }
     }

@@ -75,11 +75,16 @@ impl Membership {
         }
     }
 
-    pub(super) async fn release(self, shards: Vec<v1::OwnedShard>) -> Result<(), Error> {
+    pub(super) async fn release(
+        self,
+        shards: Vec<v1::OwnedShard>,
+        error: String,
+    ) -> Result<(), Error> {
         let request = v1::ReleaseShardsRequest {
             group: self.group.name().to_owned(),
             session: self.lease(),
             shards,
+            error,
         };
         let attempt = || self.group.client.release_shards(&request);
         self.session.shared().retry("shard release", attempt).await

@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_client::{Txn, pb};
+use baton_client::{BootInstant, Txn, pb};
 use baton_recipes_core::shards::Keys;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::hold::Limit;
@@ -26,6 +27,8 @@ struct Inner {
     state: watch::Sender<SessionState>,
     lost: watch::Sender<Option<LossReason>>,
     is_stopping: watch::Sender<bool>,
+    /// The stall timeout and its end, while a handler runs under one.
+    stall: Mutex<Option<(Duration, BootInstant)>>,
 }
 
 impl fmt::Debug for Shard {
@@ -90,6 +93,7 @@ impl Shard {
             state: watch::Sender::new(state),
             lost,
             is_stopping: watch::Sender::new(false),
+            stall: Mutex::new(None),
         });
         Self { inner }
     }
@@ -130,17 +134,27 @@ impl Shard {
         }
     }
 
+    /// Reports progress, which restarts the worker's [stall timeout](crate::ShardWorker::stall_timeout). Sends no request.
+    pub fn heartbeat(&self) {
+        if let Some((timeout, end)) = &mut *self.inner.stall.lock()
+            && !end.remaining().is_zero()
+        {
+            *end = BootInstant::now().plus(*timeout);
+        }
+    }
+
     /// Whether the worker still owns the shard, as it does during a handoff. Sends no request.
     pub fn is_held(&self) -> bool {
         self.check_held().is_ok()
     }
 
-    /// Returns how long the ownership is certain to last without another extension; zero once it has ended.
+    /// Returns how long the ownership is certain to last without another extension or heartbeat; zero once it has ended.
     pub fn remaining(&self) -> Duration {
-        match *self.inner.state.borrow() {
+        let left = match *self.inner.state.borrow() {
             SessionState::Safe { until } | SessionState::Jeopardy { until } => until.remaining(),
             SessionState::Lost(_) => Duration::ZERO,
-        }
+        };
+        self.until_stall().map_or(left, |stall| stall.min(left))
     }
 
     /// Returns a receiver of the session's state as it applies to this ownership, whose deadline can be earlier.
@@ -182,6 +196,16 @@ impl Shard {
         &self.inner.grant
     }
 
+    pub(super) fn set_stall_timeout(&self, timeout: Option<Duration>) {
+        *self.inner.stall.lock() = timeout.map(|it| (it, BootInstant::now().plus(it)));
+    }
+
+    /// Returns the rest of the stall timeout.
+    pub(super) fn until_stall(&self) -> Option<Duration> {
+        let stall = self.inner.stall.lock();
+        stall.map(|(_, end)| end.remaining())
+    }
+
     fn check_held(&self) -> Result<(), Error> {
         // The clock is read under the lock, so that a concurrent extension cannot revive an ownership that was reported as lost.
         let loss = self.loss(*self.inner.state.borrow());
@@ -194,6 +218,7 @@ impl Shard {
     fn loss(&self, state: SessionState) -> Option<LossReason> {
         match state {
             SessionState::Lost(reason) => Some(reason),
+            _ if self.until_stall() == Some(Duration::ZERO) => Some(LossReason::TimeLimit),
             SessionState::Safe { until } | SessionState::Jeopardy { until } => {
                 let reason = || match self.session().is_alive() {
                     true => LossReason::NotExtended,

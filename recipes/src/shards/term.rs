@@ -8,10 +8,11 @@ use std::time::Duration;
 use baton_client::{BootInstant, v1};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Fuse, FusedFuture};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::handler::Handler;
+use super::handler::{Handler, Releaser};
 use super::membership::Membership;
 use super::shard::Shard;
 use crate::timer::Alarm;
@@ -39,12 +40,16 @@ pub(super) struct Term {
     synced_until: BootInstant,
     /// The deadline of the ownerships, unless it has passed and they know it.
     expiry: Option<BootInstant>,
-    running: JoinSet<Shard>,
-    unreleased: Vec<v1::OwnedShard>,
+    running: JoinSet<()>,
+    releaser: Releaser,
+    releases: mpsc::UnboundedReceiver<(v1::OwnedShard, String)>,
+    /// By the error to report, which is empty for a handoff.
+    unreleased: BTreeMap<String, Vec<v1::OwnedShard>>,
 }
 
 impl Term {
     pub(super) fn new(membership: Membership, handler: Arc<Handler>) -> Self {
+        let (sender, releases) = mpsc::unbounded_channel();
         Self {
             membership,
             handler,
@@ -53,7 +58,12 @@ impl Term {
             synced_until: BootInstant::now(),
             expiry: None,
             running: JoinSet::new(),
-            unreleased: Vec::new(),
+            releaser: Releaser {
+                sender,
+                tracks_failures: false,
+            },
+            releases,
+            unreleased: BTreeMap::new(),
         }
     }
 
@@ -121,15 +131,9 @@ impl Term {
                     sync = self.membership.clone().sync(response.version).boxed();
                     self.apply(response, until);
                 }
-                Some(ended) = self.running.join_next() => {
-                    // The handler's panics are caught, so only a runtime that shuts down ends the task.
-                    let shard = ended.map_err(|_| Error::Lost(LossReason::Closed))?;
-                    self.unreleased.push(v1::OwnedShard {
-                        shard: shard.id().to_owned(),
-                        fencing_token: shard.token().revision(),
-                        ..v1::OwnedShard::default()
-                    });
-                }
+                Some((shard, error)) = self.releases.recv() => self.unreleased.entry(error).or_default().push(shard),
+                // The handler's panics are caught, so only a runtime that shuts down ends the task.
+                Some(ended) = self.running.join_next() => ended.map_err(|_| Error::Lost(LossReason::Closed))?,
             }
         }
     }
@@ -152,12 +156,12 @@ impl Term {
             };
             return Some(left.boxed());
         }
-        if self.unreleased.is_empty() {
-            return None;
+        let (error, mut batch) = self.unreleased.pop_first()?;
+        if batch.len() > RELEASE_BATCH_MAX {
+            let rest = batch.split_off(RELEASE_BATCH_MAX);
+            self.unreleased.insert(error.clone(), rest);
         }
-        let count = self.unreleased.len().min(RELEASE_BATCH_MAX);
-        let batch = self.unreleased.drain(..count).collect();
-        let release = self.membership.clone().release(batch);
+        let release = self.membership.clone().release(batch, error);
         Some(release.map(|result| result.map(|()| None)).boxed())
     }
 
@@ -170,6 +174,7 @@ impl Term {
 
     fn apply(&mut self, response: v1::SyncShardsResponse, until: BootInstant) {
         self.synced_until = self.synced_until.max(until);
+        self.releaser.tracks_failures = response.has_job_options;
         if !response.is_member {
             self.leave();
         }
@@ -205,7 +210,11 @@ impl Term {
                 shard.request_stop();
             }
             if is_new {
-                self.running.spawn(self.handler.clone().own(shard.clone()));
+                self.running.spawn(
+                    self.handler
+                        .clone()
+                        .own(shard.clone(), self.releaser.clone()),
+                );
             }
             self.listed.insert(key, shard);
         }

@@ -21,6 +21,8 @@ use crate::retry::{Backoff, OUTAGE, is_outage};
 use crate::task::run_detached;
 use crate::{Error, LossReason, Session, SessionBuilder};
 
+const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// A member of a shard group that runs a handler for each shard that it owns. Created by [`ShardGroup::worker`].
 #[derive(Clone, Debug)]
 #[must_use = "a worker does nothing until it is run"]
@@ -32,6 +34,7 @@ pub struct ShardWorker {
     session: SessionBuilder,
     config: ShardConfig,
     stop_timeout: Duration,
+    stall_timeout: Option<Duration>,
 }
 
 impl ShardGroup {
@@ -45,6 +48,7 @@ impl ShardGroup {
             session: Session::builder(&self.client),
             config: ShardConfig::default(),
             stop_timeout: Duration::ZERO,
+            stall_timeout: None,
         }
     }
 }
@@ -88,11 +92,18 @@ impl ShardWorker {
         self
     }
 
+    /// Makes the worker give up a shard whose handler does not call [`Shard::heartbeat`] for this long. The shard is then lost with
+    /// [`LossReason::TimeLimit`], and moves to another worker if possible. The default is no timeout.
+    pub fn stall_timeout(mut self, timeout: Duration) -> Self {
+        self.stall_timeout = Some(timeout);
+        self
+    }
+
     /// Runs `handler` in its own task for each owned shard, until `shutdown` resolves. The worker waits out outages, and joins
     /// again after it has lost its session.
     ///
     /// A handler should run until its shard is [stopping](Shard::stopping). The next owner starts once it has returned. If it
-    /// returns, fails or panics earlier, the shard is released after a backoff of up to 30 s, and the server grants it again.
+    /// returns, fails or panics earlier, the server moves the shard to another worker, or grants it again after a backoff.
     ///
     /// On shutdown, the worker leaves the group, hands off every shard, and closes its session. Dropping the future shuts down in
     /// the background.
@@ -116,7 +127,12 @@ impl ShardWorker {
             let handled = handler(shard);
             async move { handled.await.map_err(|error| format!("{error:#}")) }.boxed()
         });
-        let handler = Arc::new(Handler::new(self.group.name(), function, self.stop_timeout));
+        let handler = Arc::new(Handler::new(
+            self.group.name(),
+            function,
+            self.stop_timeout,
+            self.stall_timeout,
+        ));
         let enclosing = handler.enclosing.clone();
         enclosing.check()?;
         // Dropping the sender shuts the worker down.
@@ -137,6 +153,14 @@ impl ShardWorker {
             let why =
                 "the worker's weight must be at least 1, got 0: to give it no shards, drain it";
             return Err(Error::Invalid(why.to_owned()));
+        }
+        if let Some(timeout) = self
+            .stall_timeout
+            .filter(|it| it.is_zero() || *it > STALL_TIMEOUT_MAX)
+        {
+            let why =
+                format!("the stall timeout must be positive and at most 365 days, got {timeout:?}");
+            return Err(Error::Invalid(why));
         }
         let temporary = || format!("{TEMPORARY}{:016x}", chance());
         let registration = v1::ShardWorker {

@@ -368,6 +368,21 @@ fn a_handler_that_fails_or_panics_is_restarted_with_a_new_token() {
 }
 
 #[test]
+fn a_stalled_handler_that_keeps_running_does_not_keep_its_shard() {
+    run_test(baton(), async |server| {
+        let group = group(&server, ShardConfig::count(1)).await;
+        let stalling = group.worker().id("a").stop_timeout(NEVER);
+        let mut a = Running::manual(stalling.stall_timeout(Duration::from_millis(100)));
+        let old = a.next().await;
+        let mut b = Running::manual(group.worker().id("b"));
+        assert_eq!(old.shard.lost().await, LossReason::TimeLimit);
+        b.next().await;
+        let failure = &group.info().await.unwrap().failures[0];
+        assert_eq!(failure.error, "the handler sent no heartbeat for 100ms");
+    });
+}
+
+#[test]
 fn a_router_and_the_server_agree_on_the_owner_of_a_key() {
     run_test(baton(), async |server| {
         let group = group(&server, ShardConfig::count(64)).await;
@@ -427,6 +442,7 @@ fn a_worker_with_invalid_options_or_without_a_group_fails() {
             (worker(), "\"g\" does not exist"),
             (worker().id("a/b"), "worker ID \"a/b\" must not"),
             (worker().weight(0), "weight must be at least 1"),
+            (worker().stall_timeout(Duration::ZERO), "must be positive"),
             (worker().create(ShardConfig::count(0)), "at least one shard"),
             (worker().create(ShardConfig::count(20_001)), "20001 shards"),
             (worker().create(forever), "the maximum is 49 days"),

@@ -1,5 +1,6 @@
 //! `batonctl shard show`, `list` and `owner`.
 
+use baton_client::v1::ShardFailure;
 use baton_recipes::{OwnershipState, ShardGroup, ShardGroupInfo, ShardOwner, ShardWorkerInfo};
 use clap::Args;
 
@@ -9,7 +10,7 @@ use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, Column, Value, json_line, on_one_line, table_or_columns};
 
-/// Show a group's settings and workers
+/// Show a group's settings, workers and recent failures
 #[derive(Args, Debug)]
 pub struct Show {
     /// Name of the group
@@ -63,9 +64,14 @@ impl Show {
             }
         }
         match self.owners {
-            true => print_owners(context, &info.owners),
-            false => print_workers(context, &info.workers),
+            true => print_owners(context, &info.owners)?,
+            false => print_workers(context, &info.workers)?,
         }
+        if info.failures.is_empty() || self.owners {
+            return Ok(());
+        }
+        output::print("\n")?;
+        print_failures(context, &info.failures)
     }
 }
 
@@ -148,6 +154,28 @@ fn print_owners(context: &Context, owners: &[ShardOwner]) -> Result<()> {
     table_or_columns(&context.output, &columns, owners.iter().map(row).collect())
 }
 
+fn print_failures(context: &Context, failures: &[ShardFailure]) -> Result<()> {
+    let columns = [
+        Column::Text("FAILED SHARD"),
+        Column::Text("WORKER"),
+        Column::Number("FAILURES"),
+        Column::Text("ERROR"),
+    ];
+    let row = |failure: &ShardFailure| {
+        vec![
+            failure.shard.clone(),
+            failure.worker.clone(),
+            failure.count.to_string(),
+            or_dash(&on_one_line(&failure.error)),
+        ]
+    };
+    table_or_columns(
+        &context.output,
+        &columns,
+        failures.iter().map(row).collect(),
+    )
+}
+
 fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
@@ -173,6 +201,16 @@ fn write_group(json: Value<'_>, name: &str, info: &ShardGroupInfo) {
         json.field("unowned").plain(info.unowned);
         json.field("workers").array(&info.workers, write_worker);
         json.field("owners").array(&info.owners, write_owner);
+        json.field("failures").array(&info.failures, write_failure);
+    });
+}
+
+fn write_failure(json: Value<'_>, failure: &ShardFailure) {
+    json.object(|json| {
+        json.field("shard").text(&failure.shard);
+        json.field("worker").text(&failure.worker);
+        json.field("count").plain(failure.count);
+        json.field("error").text(&failure.error);
     });
 }
 

@@ -8,6 +8,7 @@ use baton_recipes::{Shard, ShardGroup};
 use baton_recipes_core::session::margin;
 use clap::Args;
 
+use super::heartbeat::{HeartbeatFile, POLL_INTERVAL};
 use super::{Shards, explain};
 use crate::commands::script::check_executable;
 use crate::commands::session::Options;
@@ -28,7 +29,8 @@ use crate::supervisor::HoldKind;
 
 When a shard has to move, its command gets SIGTERM, and SIGKILL after the group's drain timeout.
 The next owner starts once the command has exited. If the cluster is unreachable, the commands are
-stopped before their shards can be lost. A command that exits on its own is restarted with a backoff.
+stopped before their shards can be lost. If a command exits on its own, its shard moves to another
+worker, or is restarted after a backoff if there is none.
 
 On SIGTERM or SIGINT, the worker hands off all its shards and exits with code 0. After a second
 signal, the commands have only --grace left. The worker rejoins after a cluster outage,
@@ -39,7 +41,8 @@ Environment of the command:
   BATON_SHARD_GROUP     Name of the group
   BATON_FENCING_TOKEN   Greater than the token of every earlier owner of the shard
   BATON_LOCK_NAME       Lock of the shard, for `batonctl guard`
-  BATON_LOCK_KEY        Lets `batonctl put --fence` write only while this worker owns the shard"
+  BATON_LOCK_KEY        Lets `batonctl put --fence` write only while this worker owns the shard
+  BATON_HEARTBEAT_FILE  With --stall-timeout, the file that the command must touch"
 )]
 pub struct Work {
     /// Name of the group
@@ -64,6 +67,9 @@ pub struct Work {
     /// Time between SIGTERM and SIGKILL when a shard is about to be lost [default: a quarter of the TTL, at most 5s]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     grace: Option<Duration>,
+    /// Kill a command that does not touch $BATON_HEARTBEAT_FILE for this long, and give up its shard
+    #[arg(long, value_name = "TIME", value_parser = positive)]
+    stall_timeout: Option<Duration>,
     /// Label that identifies this worker's session to other clients [default: user, host, PID and command]
     #[arg(long)]
     label: Option<String>,
@@ -77,6 +83,7 @@ struct ShardCommand {
     words: Vec<OsString>,
     group: String,
     grace: Duration,
+    has_stall_timeout: bool,
     reporter: Reporter,
     terminations: Terminations,
 }
@@ -109,6 +116,10 @@ impl Work {
         if let Some(id) = self.id {
             worker = worker.id(id);
         }
+        if let Some(timeout) = self.stall_timeout {
+            // A touch is noticed up to one interval late.
+            worker = worker.stall_timeout(timeout.saturating_add(POLL_INTERVAL));
+        }
         let reporter = Reporter { quiet: self.quiet };
         let terminations = Terminations::count(Signals::new(true)?);
         reporter.report(format_args!("joining shard group {:?}", self.group));
@@ -116,6 +127,7 @@ impl Work {
             words: self.command,
             group: self.group,
             grace,
+            has_stall_timeout: self.stall_timeout.is_some(),
             reporter,
             terminations: terminations.clone(),
         });
@@ -134,7 +146,13 @@ impl ShardCommand {
         let (fence, reporter) = (shard.fence(), self.reporter);
         let what = format!("shard {:?}", shard.id());
         reporter.report(format_args!("acquired {what} with token {}", fence.token));
-        let task = Task {
+        let heartbeat = self
+            .has_stall_timeout
+            .then(HeartbeatFile::create)
+            .transpose();
+        let heartbeat =
+            heartbeat.map_err(|error| format!("cannot create the heartbeat file: {error}"))?;
+        let mut task = Task {
             command: &self.words,
             environment: vec![
                 ("BATON_SHARD", shard.id().to_owned()),
@@ -153,9 +171,21 @@ impl ShardCommand {
             kind: HoldKind::Shard,
             requested: Box::pin(self.terminations.reach(2)),
         };
+        if let Some(file) = &heartbeat {
+            let path = file.path.to_string_lossy().into_owned();
+            task.environment.push(("BATON_HEARTBEAT_FILE", path));
+        }
         let (state, lost, handoff) = (shard.state(), shard.lost(), shard.stopping());
         let mut signals = Signals::none();
-        let exit = supervise::run_until(state, lost, handoff, task, reporter, &mut signals).await;
+        let exit = supervise::run_until(state, lost, handoff, task, reporter, &mut signals);
+        let exit = match &heartbeat {
+            Some(file) => tokio::select! {
+                biased;
+                exit = exit => exit,
+                never = file.forward(&shard) => match never {},
+            },
+            None => exit.await,
+        };
         let exit = exit.map_err(|failure| failure.text)?;
         match exit {
             // The worker reports the loss.
