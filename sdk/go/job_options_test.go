@@ -66,15 +66,17 @@ func TestJobOptions(t *testing.T) {
 		awaitStats(ctx, t, q.Queue, baton.QueueStats{Dead: 1, IdleWorkers: 1})
 	})
 	run("JobTimeLimit overrides the worker", func(ctx context.Context, t *testing.T, q queueFixture) {
-		must(q.Push(ctx, "job", baton.JobTimeLimit(time.Hour)))(t)
-		a := receive(t, startWorker[string](ctx, t, q.Queue, baton.TimeLimit(time.Nanosecond)).attempts)
-		ok(t, a.Check())
+		must(q.Push(ctx, "job", baton.JobTimeLimit(time.Second)))(t)
+		a := receive(t, startWorker[string](ctx, t, q.Queue, baton.TimeLimit(time.Hour)).attempts)
+		receive(t, a.ctx.Done())
+		isLost(t, a.Check(), baton.LossTimeLimit)
 	})
 	run("StartAt delays only until a future time", func(ctx context.Context, t *testing.T, q queueFixture) {
 		for _, at := range []time.Time{time.Now().Add(time.Hour), time.Unix(-1, 0), {}} {
 			must(q.Push(ctx, "job", baton.StartAt(at)))(t)
 		}
-		equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Delayed: 1, Available: 2})
+		startWorker[string](ctx, t, q.Queue, baton.Concurrency(3))
+		awaitStats(ctx, t, q.Queue, baton.QueueStats{Delayed: 1, Claimed: 2, IdleWorkers: 1})
 	})
 	run("a scheduled job knows its tick", func(ctx context.Context, t *testing.T, q queueFixture) {
 		status := must(q.SetSchedule(ctx, baton.Schedule{Name: "s", Cron: "* * * * * *", Missed: baton.MissedAll}))(t)
@@ -110,7 +112,7 @@ func TestJobOptions(t *testing.T) {
 		w := startWorker[string](ctx, t, old)
 		receive(t, w.attempts).result <- baton.Postpone(0)
 		is(t, receive(t, w.errors), baton.ErrUnsupported)
-		contains(t, receive(t, w.attempts).LastError, "job-options")
+		contains(t, receive(t, w.attempts).LastError, "Postpone needs the capability")
 	})
 }
 
