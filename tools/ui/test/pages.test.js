@@ -178,9 +178,50 @@ test("a job's page shows its error and its exact payload, and retries it", async
     await cluster.deadLetter("payloads", 1, "timeout")
     await ui.go("queue/payloads")
     await ui.row("timeout").getByRole("link").click()
-    await ui.shows('Last error timeout Payload { "id": 9007199254740993, "tags": [] }')
+    await ui.shows('timeout Payload { "id": 9007199254740993, "tags": [] }')
     await ui.click("Retry")
     await ui.shows("Available")
+})
+
+test("a job can be found by its ID, and shows its limits, progress, failures and headers as text", async () => {
+    const queue = "details"
+    const job = { headers: { [MARKUP]: MARKUP }, attempts: 3, time_limit_ms: 3_600_000 }
+    const { id = "" } = await cluster.call("/v1/queue/push", { queue, ...job })
+    const claim = async () => ({ queue, id, fencing_token: (await cluster.claim(queue, 1))[0]?.fencing_token })
+    await cluster.call("/v1/queue/fail", { ...(await claim()), reason: MARKUP, stack_trace: `at ${MARKUP}`, retry_ms: "0" })
+    await cluster.call("/v1/queue/progress", { ...(await claim()), progress: { percent: 40, message: MARKUP } })
+    await ui.go(`queue/${queue}`)
+    await ui.hasRows("Claimed jobs", ["Progress"], [`40% ${MARKUP}`])
+    await ui.main.getByLabel("Job ID").fill(id)
+    await ui.click("Find job")
+    await ui.shows(/Attempts 2 of 3 Time limit 1 h Time left \d+ min/)
+    await ui.shows(`app@worker-1 ${MARKUP} Stack trace at ${MARKUP}`)
+    await ui.hasRows("Headers", ["Name", "Value"], [`${MARKUP} | ${MARKUP}`])
+    assert.equal(await ui.main.locator("img").count(), 0)
+})
+
+test("a completed job shows its output and links to its follow-ups", async () => {
+    const queue = "orders"
+    await cluster.call("/v1/queue/policy", { queue, policy: { completed_retention_ms: "3600000" } })
+    await cluster.push(queue, 1)
+    const [{ id, fencing_token } = {}] = await cluster.claim(queue, 1)
+    const follow_ups = [{ queue: "invoices", job: { text: "next step" } }]
+    await cluster.call("/v1/queue/acknowledge", { queue, id, fencing_token, output: { text: MARKUP }, follow_ups })
+    await ui.go(`queue/${queue}`)
+    await ui.hasRows("Completed jobs", ["Payload", "Output"], [`job 0 | ${MARKUP}`])
+    await ui.row("job 0").getByRole("link").click()
+    await ui.shows(`Output ${MARKUP} Follow-ups`)
+    await ui.row("invoices").getByRole("link").first().click()
+    await ui.shows("Payload next step")
+})
+
+test("the error filter hides other jobs, and the actions that would affect them", async () => {
+    await cluster.push("errors", 2)
+    for (const reason of ["timeout", "Connection refused"]) await cluster.deadLetter("errors", 1, reason)
+    await ui.go("queue/errors")
+    await ui.main.getByRole("searchbox").fill("REFUSED")
+    await ui.hasRows("Dead jobs", ["Payload"], ["job 1 Connection refused"])
+    assert.equal(await ui.main.getByRole("button", { name: "Discard all" }).count(), 0)
 })
 
 test("a delayed job can be run now, and its queue paused and limited", async () => {

@@ -41,7 +41,7 @@ macro_rules! files {
     };
 }
 
-static FILES: [File; 40] = files![
+static FILES: [File; 41] = files![
     "core/actions.js",
     "core/api.js",
     "core/bytes.js",
@@ -63,6 +63,7 @@ static FILES: [File; 40] = files![
     "views/groups.js",
     "views/guards.js",
     "views/hold-history.js",
+    "views/job.js",
     "views/jobs.js",
     "views/key-history.js",
     "views/key-search.js",

@@ -1,16 +1,14 @@
-// The jobs of a queue: the list of one state, the page of one job, and the actions on jobs.
+// The jobs of a queue: the list of one state, the lookup by ID, and the actions on jobs.
 
-import { actionButton, dialogButton } from "../core/actions.js"
+import { actionButton, dialogButton, formValues } from "../core/actions.js"
 import { BULK, call } from "../core/api.js"
 import { encode, escapeBytes, escapeText } from "../core/bytes.js"
-import { contentView, indentJson } from "../core/content.js"
 import { h } from "../core/dom.js"
-import { count, int, number, truncate } from "../core/format.js"
+import { count, duration, int, number, truncate } from "../core/format.js"
 import { query, redraw } from "../core/poll.js"
 import { route, url } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
-import { badge, code, detail, empty, facts, loaded, muted, nameLink, pageHeader, pageLink } from "../core/widgets.js"
-import { relativeTime, section, sessionLink } from "../core/widgets.js"
+import { code, detail, empty, loaded, muted, relativeTime, searchBox, section, sessionLink } from "../core/widgets.js"
 
 /** @import { Tone } from "../core/widgets.js" */
 
@@ -35,6 +33,13 @@ export const STATES = [
         meaning: "Blocked jobs wait for an earlier job of their group.",
     },
     { state: "DEAD", title: "Dead", stat: "dead", tone: "bad", meaning: "Dead jobs have exhausted their attempts." },
+    {
+        state: "COMPLETED",
+        title: "Completed",
+        stat: "completed",
+        tone: "good",
+        meaning: "Completed jobs are kept only for the retention that the queue's policy sets.",
+    },
 ]
 
 const PREVIEW_LENGTH = 160
@@ -51,6 +56,28 @@ export const jobLink = (queue, id, text = id) =>
 
 /** Returns a payload as a byte string. */
 export const payloadOf = (/** @type {{ text?: string, data?: string }} */ { text = "", data }) => (data ? atob(data) : encode(text))
+
+/** @param {pb.JobProgress} progress */
+export const progressView = ({ percent = 0, message }) => [
+    h("span", { class: "nowrap" }, h("progress", { max: 100, value: percent, "aria-label": "Progress" }), `${percent}%`),
+    message && h("div", { class: "detail message" }, escapeText(message)),
+]
+
+/** @param {pb.JobInfo} info */
+export const timeLeft = ({ time_left_ms }) =>
+    time_left_ms !== undefined && (int(time_left_ms) > 0 ? duration(time_left_ms) : h("span", { class: "bad" }, "Expired"))
+
+/**
+ * A form that opens the page of a job.
+ * @param {string} queue
+ */
+export function jobLookup(queue) {
+    const onsubmit = (/** @type {SubmitEvent} */ event) => {
+        location.hash = url("job", `${queue}/${formValues(event).id?.trim()}`)
+    }
+    const input = h("input", { name: "id", placeholder: "Job ID", "aria-label": "Job ID", required: true, autocomplete: "off" })
+    return h("form", { class: "buttons", key: "lookup", onsubmit }, input, h("button", null, "Find job"))
+}
 
 /** @param {pb.JobInfo} info */
 const idOf = info => info.job?.id ?? ""
@@ -88,7 +115,8 @@ async function discardJobs(queue, ids) {
  * @param {pb.JobState | undefined} state
  * @param {string[]} ids
  */
-function jobActions(queue, state, ids, suffix = "") {
+export function jobActions(queue, state, ids, suffix = "") {
+    if (state === "COMPLETED") return undefined
     const jobs = ids.length === 1 ? "this job" : count(ids.length, "job")
     if (state === "DEAD") {
         const discard = { title: `Discard ${jobs}?`, text: "Discarded jobs cannot be recovered.", danger: true }
@@ -152,18 +180,25 @@ function checkbox(label, ids) {
  */
 export function jobList(queue, state, total) {
     if (selection.url !== location.hash) selection = { url: location.hash, ids: new Set() }
-    const result = query("/v1/queue/jobs", { queue, state: state.state, after: route().parameters.after, most: PAGE_SIZE })
+    const { after, q: error } = route().parameters
+    const request = { queue, state: state.state, after, most: PAGE_SIZE }
+    const result = query("/v1/queue/jobs", { ...request, error }, { name: `jobs ${JSON.stringify(request)}` })
     const selected = (result.value?.jobs ?? []).map(idOf).filter(id => selection.ids.has(id))
+    // A bulk action would also affect the jobs that the filter hides.
     const tools =
         selected.length > 0
             ? [muted(`${number(selected.length)} selected`), jobActions(queue, state.state, selected, " selected")]
-            : total > 0 && bulkActions(queue, state, total)
+            : total > 0 && !error && bulkActions(queue, state, total)
     const title = `${state.title} jobs`
+    const none = (/** @type {string | undefined} */ next) =>
+        error
+            ? empty(`No ${title.toLowerCase()} match the filter`, next && "The search has not reached the end. Next continues it.")
+            : empty(`No ${title.toLowerCase()}`, state.meaning)
     const list = loaded(result, ({ jobs = [], next }) => [
-        jobs.length > 0 ? jobTable(title, queue, state.state, jobs) : empty(`No ${title.toLowerCase()}`, state.meaning),
+        jobs.length > 0 ? jobTable(title, queue, state.state, jobs) : none(next),
         pager(next),
     ])
-    return section(title, list, tools)
+    return section(title, list, [(total > 0 || error) && searchBox("Filter by error"), tools])
 }
 
 /**
@@ -173,13 +208,14 @@ export function jobList(queue, state, total) {
  * @param {pb.JobInfo[]} jobs
  */
 function jobTable(label, queue, state, jobs) {
+    const hasOutput = jobs.some(info => info.output)
     /** @param {pb.JobInfo} info */
     const summary = ({ job = {} }) => [
-        h("div", { class: "mono clamp" }, truncate(preview(job), PREVIEW_LENGTH) || muted("(empty)")),
+        previewLine(job),
         job.last_error && h("div", { class: "detail bad clamp" }, truncate(job.last_error, PREVIEW_LENGTH)),
     ]
     return table(label, jobs, idOf, [
-        {
+        state !== "COMPLETED" && {
             title: checkbox("Select all", jobs.map(idOf)),
             class: "check",
             cell: info => checkbox(`Select ${idOf(info)}`, [idOf(info)]),
@@ -192,52 +228,30 @@ function jobTable(label, queue, state, jobs) {
                 info.job?.group && detail("Group ", code(info.job.group)),
             ],
         },
-        { title: "Payload", class: "wide", cell: summary },
-        state === "CLAIMED" && { title: "Worker", cell: info => sessionLink(info.session, info.worker) },
+        { title: "Payload", class: hasOutput ? "half" : "wide", cell: summary },
+        hasOutput && { title: "Output", class: "half", cell: ({ output }) => output && previewLine(output) },
+        state === "CLAIMED" && { title: "Worker", class: "label", cell: info => sessionLink(info.session, info.worker) },
+        jobs.some(info => info.progress) && {
+            title: "Progress",
+            class: "half",
+            cell: ({ progress }) => progress && progressView(progress),
+        },
+        jobs.some(timeLeft) && { title: "Time left", class: "number", cell: timeLeft },
         { title: "Attempts", class: "number minor", cell: info => number(info.job?.attempt) },
         state === "DELAYED" && { title: "Due", cell: info => relativeTime(info.due_ms) },
-        state === "DEAD"
-            ? { title: "Died", cell: info => relativeTime(info.died_ms) }
+        state === "DEAD" || state === "COMPLETED"
+            ? { title: state === "DEAD" ? "Died" : "Completed", cell: info => relativeTime(info.died_ms ?? info.completed_ms) }
             : { title: "Enqueued", class: "minor", cell: info => relativeTime(info.job?.enqueued_ms) },
-        actionsColumn(info => jobActions(queue, state, [idOf(info)])),
+        state !== "COMPLETED" && actionsColumn(info => jobActions(queue, state, [idOf(info)])),
     ])
 }
 
 /** The IDs of neighbouring jobs differ at their end. */
 const shortId = (/** @type {string} */ id) => (id.length > 16 ? `…${id.slice(-15)}` : id)
 
-/** @param {pb.Job} job */
+/** @param {pb.Job | pb.JobOutput} content */
+const previewLine = content => h("div", { class: "mono clamp" }, truncate(preview(content), PREVIEW_LENGTH) || muted("(empty)"))
+
+/** @param {pb.Job | pb.JobOutput} content */
 const preview = ({ text = "", data }) =>
     data ? escapeBytes(atob(data.slice(0, 4 * PREVIEW_LENGTH))) : escapeText(text.slice(0, 4 * PREVIEW_LENGTH).replace(/\s+/g, " "))
-
-/** @param {string} path The queue and the ID, separated by "/". */
-export function jobPage(path) {
-    const [, queue = "", id = ""] = /^([^/]*)\/?(.*)$/s.exec(path) ?? []
-    const result = query("/v1/queue/job", { queue, id })
-    const state = STATES.find(({ state }) => state === result.value?.state)
-    const header = pageHeader(code(id), {
-        parent: [pageLink("queues", "Queues"), " / ", nameLink("queue", queue, { state: state?.title.toLowerCase() })],
-        status: state && badge(state.tone, state.title),
-        tools: state && jobActions(queue, state.state, [id]),
-    })
-    if (result.error?.reason === "NOT_FOUND")
-        return [header, empty("The job is not in the queue", "It has completed or was deleted.")]
-    return [
-        header,
-        loaded(result, ({ job = {}, ...info }) => [
-            facts({
-                Enqueued: relativeTime(job.enqueued_ms),
-                Due: info.due_ms && relativeTime(info.due_ms),
-                Died: info.died_ms && relativeTime(info.died_ms),
-                Attempts: number(job.attempt),
-                Priority: number(info.priority),
-                Group: job.group && code(job.group),
-                "Deduplication key": job.key && code(job.key),
-                Worker: info.session && sessionLink(info.session, info.worker),
-                "Fencing token": job.fencing_token,
-            }),
-            job.last_error && section("Last error", h("pre", { class: "bad", tabindex: 0 }, job.last_error)),
-            section("Payload", contentView("Payload", payloadOf(job), indentJson)),
-        ]),
-    ]
-}

@@ -16,6 +16,9 @@ const SETTINGS = [
     { name: "backoff_max_ms", title: "Maximum backoff", unit: "ms" },
     { name: "jitter_percent", title: "Jitter", unit: "%" },
     { name: "dead_retention_ms", title: "Dead job retention", unit: "ms" },
+    { name: "completed_retention_ms", title: "Completed job retention", unit: "ms" },
+    { name: "rate_limit", title: "Rate limit" },
+    { name: "rate_period_ms", title: "Rate period", unit: "ms" },
 ]
 
 /**

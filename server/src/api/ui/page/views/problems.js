@@ -32,6 +32,9 @@ const KINDS = {
     MEMBER_UNHEALTHY: { title: "Unhealthy member" },
     CLOCK_SKEW: { title: "Clock skew" },
     DIVERGED_STATE_SAVED: { title: "Diverged state" },
+    OVERDUE_CLAIMS: { title: "Overdue claims", state: "claimed" },
+    SCHEDULE_SKIPPING: { title: "Skipping schedule" },
+    FAILING_SHARDS: { title: "Failing shards" },
 }
 
 /** @type {Record<pb.Problem.Severity, import("../core/widgets.js").Tone>} */

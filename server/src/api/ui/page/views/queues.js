@@ -11,7 +11,7 @@ import { route, url, urlWith } from "../core/route.js"
 import { actionsColumn, pager, showMore, table } from "../core/table.js"
 import { badge, code, commandHint, emptyList, loaded, muted, nameLink, pageHeader, pageLink, queryList } from "../core/widgets.js"
 import { searchBox, section, tally, tiles } from "../core/widgets.js"
-import { jobList, STATES } from "./jobs.js"
+import { jobList, jobLookup, STATES } from "./jobs.js"
 import { placeLink } from "./locks.js"
 import { policySection } from "./policy.js"
 import { problemCallouts, problemsAt, titleOf, toneOf } from "./problems.js"
@@ -88,7 +88,7 @@ export function queuePage(queue) {
         pageHeader(code(queue), {
             parent: pageLink("queues", "Queues"),
             status: result.value && status(result.value),
-            tools: result.value && pauseButton(result.value),
+            tools: result.value && [jobLookup(queue), pauseButton(result.value)],
         }),
         problemCallouts(problemsAt("queue", queue)),
         loaded(result, info => {

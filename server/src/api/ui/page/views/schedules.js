@@ -5,7 +5,7 @@ import { call } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
 import { contentView, indentJson } from "../core/content.js"
 import { h } from "../core/dom.js"
-import { capitalize, truncate } from "../core/format.js"
+import { capitalize, number, truncate } from "../core/format.js"
 import { poll, query } from "../core/poll.js"
 import { route } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
@@ -70,9 +70,15 @@ export const scheduleTable = (schedules, withQueue) =>
         { title: "Next run", cell: info => [nextRun(info), h("div", { class: "detail bad" }, info.problem)] },
         {
             title: "Last run",
-            cell: ({ last_run: run }) =>
+            cell: ({ last_run: run, skips = 0 }) =>
                 run
-                    ? [resultBadge(run), " ", relativeTime(run.scheduled_ms), detail(truncate(run.detail ?? "", 100))]
+                    ? [
+                          resultBadge(run),
+                          " ",
+                          relativeTime(run.scheduled_ms),
+                          detail(truncate(run.detail ?? "", 100)),
+                          skips > 1 && h("div", { class: "detail warn" }, `${number(skips)} ticks skipped in a row`),
+                      ]
                     : muted("Never"),
         },
         { title: "Last success", class: "minor", cell: info => relativeTime(info.last_success_ms) },
@@ -171,6 +177,7 @@ function scheduleDetails(info) {
                       Detail: run.detail,
                       "Last success": relativeTime(info.last_success_ms),
                       "Failures since then": tally(info.failures, "bad"),
+                      "Ticks skipped in a row": tally(info.skips, "warn"),
                   })
                 : empty("The schedule has not run yet"),
         ),

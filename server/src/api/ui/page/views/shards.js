@@ -3,6 +3,7 @@
 import { actionButton, dialogButton } from "../core/actions.js"
 import { call } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
+import { h } from "../core/dom.js"
 import { count, exactDuration, int, number } from "../core/format.js"
 import { query } from "../core/poll.js"
 import { route } from "../core/route.js"
@@ -28,12 +29,17 @@ const groupTable = groups =>
         { title: "Group", class: "name", cell: row => nameLink("shard-group", row.group) },
         { title: "Shards", class: "number", cell: row => tally(row.shards) },
         { title: "Unowned", class: "number", cell: row => tally(row.unowned, "bad") },
+        { title: "Failing", class: "number", cell: row => tally(row.failing, "warn") },
         { title: "Workers", class: "number", cell: row => tally(row.workers) },
         { title: "Status", cell: groupStatus },
     ])
 
-/** @param {{ unowned?: number }} group */
-const groupStatus = ({ unowned }) => (unowned ? badge("bad", "Unowned shards") : badge("good", "Assigned"))
+/** @param {{ unowned?: number, failing?: number }} group */
+const groupStatus = ({ unowned, failing }) =>
+    unowned ? badge("bad", "Unowned shards") : failing ? badge("warn", "Failing shards") : badge("good", "Assigned")
+
+/** @param {pb.ShardGroupInfo} info */
+const failingCount = ({ failures = [] }) => new Set(failures.map(failure => failure.shard)).size
 
 /** @param {string} group */
 export function shardGroupPage(group) {
@@ -41,7 +47,7 @@ export function shardGroupPage(group) {
     return [
         pageHeader(code(group), {
             parent: pageLink("shards", "Shard groups"),
-            status: result.value && groupStatus(result.value),
+            status: result.value && groupStatus({ ...result.value, failing: failingCount(result.value) }),
             tools: result.value && groupActions(group, result.value),
         }),
         problemCallouts(problemsAt("shard-group", group)),
@@ -49,9 +55,11 @@ export function shardGroupPage(group) {
             tiles("Totals", [
                 { title: "Shards", value: number(info.config?.count ?? info.config?.names?.length) },
                 { title: "Unowned", value: tally(info.unowned, "bad") },
+                { title: "Failing", value: tally(failingCount(info), "warn") },
                 { title: "Moving", value: tally(info.owners?.filter(owner => owner.state).length, "warn") },
                 { title: "Workers", value: tally(info.workers?.filter(worker => worker.session).length) },
             ]),
+            info.failures && section("Recent failures", failureList(group, info.failures)),
             section("Workers", workerList(group, info.workers ?? [])),
             section("Shards", shardList(group, info), searchBox("Search shards and owners")),
             section(
@@ -93,6 +101,23 @@ const groupActions = (group, { config }) => [
         },
     }),
 ]
+
+/**
+ * @param {string} group
+ * @param {pb.ShardFailure[]} failures
+ */
+function failureList(group, failures) {
+    const { rows, more } = showMore(`failures ${group}`, failures, 10)
+    return [
+        table("Recent failures", rows, ({ shard, worker }) => JSON.stringify([shard, worker]), [
+            { title: "Shard", class: "name", cell: ({ shard }) => code(shard) },
+            { title: "Worker", cell: ({ worker }) => code(worker) },
+            { title: "Failures in a row", class: "number", cell: failure => tally(failure.count) },
+            { title: "Error", class: "wide", cell: ({ error }) => h("span", { class: "bad" }, code(error)) },
+        ]),
+        more,
+    ]
+}
 
 /**
  * @param {string} group
