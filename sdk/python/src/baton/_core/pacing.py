@@ -66,21 +66,22 @@ class Pacer:
                 return result
             finally:
                 if not isinstance(thrown, GeneratorExit):
-                    self._charge(now() - began)
+                    self._charge(began, now())
                 thrown = None
             try:
                 yield awaited
             except BaseException as error:
                 thrown = error
 
-    def _charge(self, seconds: float) -> None:
+    def _charge(self, began: float, ended: float) -> None:
+        seconds = ended - began
         if not self._used:
             asyncio.get_running_loop().call_soon(self._end_turn)
         self._used += seconds
-        if seconds >= self._longest or now() >= self._longest_at + _MEMORY:
-            self._longest, self._longest_at = seconds, now()
+        if seconds >= self._longest or ended >= self._longest_at + _MEMORY:
+            self._longest, self._longest_at = seconds, ended
         if self._used >= _TURN_BUDGET:
-            self._blocked_at = now()
+            self._blocked_at = ended
             if not self._pause or self._pause.done():
                 self._pause = asyncio.ensure_future(self._await_calls(min(self._used, _PAUSE_MAX)))
 

@@ -153,7 +153,10 @@ class Attempt:
         """Passes a loss or the end of the grace period on to the handler. Returns False at the time limit."""
         worker, claim = self._worker, self._claim
         signals = (claim.lost, worker._grace_over)
-        await wait_any(math.inf, self.admitted, handler, *signals)
+        # The time limit starts with the handler, which usually takes one turn.
+        await asyncio.sleep(0)
+        if not self.admitted.is_set():
+            await wait_any(math.inf, self.admitted, handler, *signals)
         while True:
             if claim.expiry < math.inf and min(now(), self._handler_ended) >= claim.expiry:
                 if not await self._extend():

@@ -214,7 +214,8 @@ class Worker:
                 session = await engine.session(now() + engine.config.command_timeout, self._stopping)
                 # Claims nothing more while a job waits to start, or a suspect runs.
                 for attempt in await self._poll(session):
-                    await wait_any(math.inf, attempt.settled if attempt.isolated else attempt.admitted, self._stopping)
+                    if not (passed := attempt.settled if attempt.isolated else attempt.admitted).is_set():
+                        await wait_any(math.inf, passed, self._stopping)
                 failures = 0
             except Interrupted:
                 pass
