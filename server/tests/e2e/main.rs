@@ -34,6 +34,7 @@ mod http_endpoints;
 mod idempotency;
 mod inspection;
 mod jobs;
+mod jobs_long_polls;
 mod jobs_next;
 mod jobs_policy;
 mod jobs_waiting;

@@ -11,10 +11,12 @@ use std::future::pending;
 use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use baton_proto::log::QueueClaim;
 use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::policy::{sleep_until_due, standby_interval};
+use baton_recipes_core::job_queue::step::Outlook;
 use baton_state_machine::KeyRange;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -112,17 +114,22 @@ impl IdleWorkers {
     }
 }
 
-/// A call that waits for jobs. Dropping it leaves the wait queue.
+/// A call that waits for jobs. Dropping it leaves the wait queue, unless its waiter is shared.
 pub(crate) struct IdleWorker<'a> {
     coordinator: &'a Coordinator,
     queue: &'a Queue,
-    waiter: Waiter,
+    waiter: Arc<Waiter>,
     ticket: Ticket,
     wake: Arc<Notify>,
 }
 
 impl<'a> IdleWorker<'a> {
-    pub(crate) fn new(coordinator: &'a Coordinator, queue: &'a Queue, waiter: Waiter) -> Self {
+    pub(crate) fn new(
+        coordinator: &'a Coordinator,
+        queue: &'a Queue,
+        waiter: impl Into<Arc<Waiter>>,
+    ) -> Self {
+        let waiter = waiter.into();
         let mut queues = coordinator.job_queues.idle.0.lock();
         let seats = queues.entry(queue.keys.name().to_owned()).or_default();
         seats.arrivals += 1;
@@ -230,10 +237,18 @@ impl Drop for IdleWorker<'_> {
     }
 }
 
+/// Returns the delay after which more jobs may be claimable even if no key changes.
+pub(super) fn next_change(outlook: &Outlook, now: u64) -> Option<Duration> {
+    let due = outlook.next_due.filter(|_| outlook.slots > 0);
+    let times = due.into_iter().chain(outlook.next_slot);
+    let time = times.filter(|time| *time > now).min()?;
+    Some(sleep_until_due(time, now))
+}
+
 /// The first idle worker's view of the queue.
 struct Watch {
     changes: ChangeListener,
-    /// When the next delayed job is due.
+    /// When the next delayed job is due, or the rate limit allows the next claim.
     due: Option<Instant>,
     /// Set while jobs are left to the workers ahead: their number, and the time at which this worker takes them for unresponsive.
     standby: Option<(usize, Instant)>,
@@ -260,10 +275,7 @@ impl Watch {
             state.queue_outlook(&worker.queue.keys, now, ahead + 1, values)
         })?;
         let claimable = outlook.available.min(outlook.slots);
-        let due = outlook
-            .next_due
-            .filter(|due| *due > now && outlook.slots > 0);
-        self.due = due.map(|due| instant + sleep_until_due(due, now));
+        self.due = next_change(&outlook, now).map(|delay| instant + delay);
         self.standby = match self.standby {
             _ if claimable == 0 => None,
             Some((before, until)) if before == ahead => Some((ahead, until)),

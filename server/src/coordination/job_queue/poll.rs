@@ -3,8 +3,12 @@
 //! On a busy queue, a call is one step, which acknowledges and claims. If that step finds no job, the call may wait and propose
 //! further steps. The steps of a call with a request ID are numbered [parts](part), and the state machine applies each part
 //! once. A retry [replays](super::record) the parts in order, so it finds exactly the claims of its own call.
+//!
+//! A call that resumes a [parked](super::parked) position skips the first step, so an idle worker writes nothing. Its first part is
+//! then its claim. A retry takes itself for the first attempt and commits that part, which supersedes the waiting call.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::TxnRequest;
@@ -25,9 +29,10 @@ use super::handoff;
 use super::idle::{IdleWorker, Turn};
 use super::queue::{Queue, without_id};
 use super::record::{ABANDONED, Record};
-use super::step::has_steps;
+use super::step::{has_job_options, has_steps};
 use super::visibility::Visibility;
 use crate::coordination::Coordinator;
+use crate::coordination::common::ChangeListener;
 use crate::coordination::common::dedup::{after_partial_effect, part, with_note};
 use crate::coordination::common::duplicate_calls::CallAttempt;
 use crate::coordination::locks::metrics::{Kind, Waiting};
@@ -77,6 +82,9 @@ pub(crate) async fn next(
     }
     let acks = std::mem::take(&mut request.acknowledge);
     let acks = queue.parse_acks(coordinator, &identified, acks).await?;
+    let has_job_options = has_job_options(coordinator);
+    // Without `client_renews`, the time limit is the TTL of the lease.
+    let enforces = has_job_options && request.client_renews && request.enforce_time_limit;
     let mut poll = Poll {
         coordinator,
         queue: &queue,
@@ -85,9 +93,16 @@ pub(crate) async fn next(
             label: request.value.into(),
             most: request.most.unwrap_or(1).min(BATCH_MAX as u32),
             attempts: request.attempts,
+            enforce_time_limit: enforces,
+            time_limit_ms: if enforces { request.time_limit_ms } else { 0 },
+            isolate: has_job_options && request.isolate,
             ..QueueClaim::default()
         },
+        has_job_options,
         wait: Duration::from_millis(request.wait_ms.into()),
+        session: request.session,
+        follows_policy: !request.client_renews && request.time_limit_ms == 0,
+        resumed: None,
         identified,
         number: 0,
         is_retry: false,
@@ -119,7 +134,15 @@ struct Poll<'a> {
     visibility: Visibility<'a>,
     /// The claim, without its lease.
     claim: QueueClaim,
+    /// Whether the cluster had job options when `claim` was built.
+    has_job_options: bool,
     wait: Duration,
+    /// The session that the request names, or 0.
+    session: i64,
+    /// Whether the lease's TTL is the visibility timeout of the policy.
+    follows_policy: bool,
+    /// The position that the session's previous call has parked.
+    resumed: Option<Arc<Waiter>>,
     /// Number of the next part.
     number: usize,
     is_retry: bool,
@@ -169,7 +192,7 @@ impl Poll<'_> {
     }
 
     /// Whether a call without acknowledgements has a reason to commit a step before it responds or waits.
-    async fn needs_first_step(&self) -> Result<bool, RpcError> {
+    async fn needs_first_step(&mut self) -> Result<bool, RpcError> {
         if self.claim.most == 0 {
             return Ok(false);
         }
@@ -177,12 +200,57 @@ impl Poll<'_> {
             return Ok(true);
         }
         if !self.wait.is_zero() {
+            if Box::pin(self.resume_position()).await? {
+                return Ok(self.recall(0)?.is_some());
+            }
             // The step tells a retry that it is one, and which lease to use.
             return Ok(self.identified.call.is_some());
         }
         // This member may lag.
         Box::pin(self.coordinator.core().read_barrier()).await?;
         Ok(self.queue.claimable(self.coordinator, 1)? > 0 || self.recall(0)?.is_some())
+    }
+
+    /// Takes over the position that the session's previous call has parked. Returns false if there is none.
+    async fn resume_position(&mut self) -> Result<bool, RpcError> {
+        let (core, parked) = (self.coordinator.core(), &self.coordinator.job_queues.parked);
+        let Some(waiter) = parked.take(&self.position().key, &self.claim.label) else {
+            return Ok(false);
+        };
+        // The call commits nothing, so only this brings the member up to date.
+        core.read_barrier().await?;
+        let created = core.state().read().create_revision(waiter.key());
+        self.resumed = (created == Some(waiter.create_revision)).then_some(waiter);
+        Ok(self.resumed.is_some())
+    }
+
+    /// Whether the session's next call is likely to wait with the same lease.
+    fn may_park(&self) -> Result<bool, RpcError> {
+        if self.visibility.lease != self.session || !has_steps(self.coordinator) {
+            return Ok(false);
+        }
+        if !self.follows_policy {
+            return Ok(true);
+        }
+        // A parked key would keep the next call from replacing a lease whose TTL is no longer that of the policy.
+        let ttl = self.visibility.session.as_ref().map(|it| it.ttl);
+        let stored = self.queue.policy(self.coordinator)?.time_limit_ms;
+        Ok(stored.is_none_or(|millis| ttl == Some(Duration::from_millis(millis.into()))))
+    }
+
+    /// Returns once a retry has committed, without claiming, the first part that this attempt has skipped. That retry goes on to
+    /// rewrite the waiter's key.
+    async fn until_first_part_is_taken(&self, waiter: &Waiter) -> Result<(), RpcError> {
+        if self.number > 0 || self.identified.call.is_none() {
+            return pending().await;
+        }
+        let changes = ChangeListener::of_keys(self.coordinator.core(), [waiter.key().clone()]);
+        loop {
+            match self.recall(0)? {
+                Some(Record::Step { result, .. }) if result.deliveries.is_empty() => return Ok(()),
+                _ => changes.next().await,
+            }
+        }
     }
 
     fn recall(&self, number: usize) -> Result<Option<Record>, RpcError> {
@@ -391,11 +459,14 @@ impl Poll<'_> {
             let coordinator = coordinator.clone();
             renewing.spawn(async move { session.keep(&coordinator, || {}).await });
         }
-        let waiter = match self.enter().await {
-            Err(RpcError::LeaseNotFound) => return self.lease_ended(),
-            waiter => waiter?,
+        let waiter = match self.resumed.take() {
+            Some(waiter) if self.visibility.lease == self.session => waiter,
+            _ => match self.enter().await {
+                Err(RpcError::LeaseNotFound) => return self.lease_ended(),
+                waiter => Arc::new(waiter?),
+            },
         };
-        let idle = IdleWorker::new(coordinator, queue, waiter);
+        let idle = IdleWorker::new(coordinator, queue, Arc::clone(&waiter));
         self.identified = coordinator.established(&self.identified)?;
         let caller = without_id(&self.identified);
         self.visibility.caller = caller.clone();
@@ -423,14 +494,20 @@ impl Poll<'_> {
                 biased;
                 error = &mut denied => return Err(error),
                 () = &mut superseded => return Err(RpcError::SupersededByRetry),
+                taken = self.until_first_part_is_taken(&waiter) => return taken.and(Err(RpcError::SupersededByRetry)),
                 turn = turn => turn?,
                 () = &mut timeout => None,
                 Some(_) = renewing.join_next() => return self.lease_ended(),
             };
             let Some(turn) = turn else { break };
+            let was_first = self.number == 0;
             let jobs = self.step(&[], turn).await?;
             if !jobs.is_empty() {
                 return Ok(jobs);
+            }
+            // The step has replayed the first part of a retry.
+            if was_first && self.is_retry {
+                return Err(RpcError::SupersededByRetry);
             }
             if timeout.is_elapsed() {
                 break;
@@ -448,10 +525,13 @@ impl Poll<'_> {
             .read()
             .lease(self.visibility.lease)
             .is_some();
-        match exists && self.visibility.renew().await? {
-            true => Ok(Vec::new()),
-            false => self.lease_ended(),
+        if !exists || !self.visibility.renew().await? {
+            return self.lease_ended();
         }
+        if timeout.is_elapsed() && self.may_park()? {
+            queue.park(coordinator, waiter, self.claim.label.clone());
+        }
+        Ok(Vec::new())
     }
 
     /// Ends a wait whose lease is gone. The next call gets a new lease, unless the client manages it.
@@ -557,6 +637,7 @@ impl Poll<'_> {
             lost: self.acknowledged.lost,
             policy: (policy != Policy::default()).then(|| policy.into()),
             revision: self.acknowledged.revision,
+            has_job_options: self.has_job_options,
         });
         if !claims.is_empty() {
             let receipt = Receipt::new(move || claims.iter().for_each(KeyRef::keep));

@@ -4,12 +4,16 @@ use baton_recipes_core::job_queue::policy::Spread;
 use tokio::sync::watch;
 
 use super::idle::IdleWorkers;
+use super::parked::ParkedWaiters;
+use super::selectors::Selectors;
 use super::visibility::RecentRenewals;
 
 /// This member's bookkeeping for all queues.
 #[derive(Default)]
 pub(crate) struct JobQueues {
     pub(super) idle: IdleWorkers,
+    pub(super) parked: ParkedWaiters,
+    pub(super) selectors: Selectors,
     pub(super) renewals: RecentRenewals,
     /// Used only by the [fallback](super::fallback).
     pub(super) spread: Spread,
