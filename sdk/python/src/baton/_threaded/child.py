@@ -18,8 +18,9 @@ from typing import Any, BinaryIO
 from .._core.timing import Signal, now
 from .._core.wire import Json
 from ..aio import _outcome
+from ..aio._job import BaseJob
 from ..errors import JobFailed, Lost
-from . import channel
+from . import channel, runner
 from .handler import Job, call_handler
 
 # Whether this process is a child that is importing its handler.
@@ -47,6 +48,19 @@ class _Claim:
             raise Lost(*lost)
         if now() >= self._state["session_deadline"]:
             raise Lost("the session was not renewed before its deadline", "RENEWAL_FAILED")
+
+
+class _Job(Job):
+    """A job without a client. Its loss callbacks run on the thread that reads the channel."""
+
+    def __init__(self, message: Json, claim: _Claim) -> None:
+        BaseJob.__init__(self, message, claim)
+        self.lost = runner.Signal(claim.lost)
+
+    def on_lost(self, callback: Callable[[], object]) -> None:
+        # A loss during the subscription would otherwise call back twice.
+        pending = [callback]
+        self._claim.lost._subscribe(lambda: pending and pending.pop()())
 
 
 class _Unpickler(pickle.Unpickler):
@@ -111,7 +125,7 @@ class _Child:
             if message["type"] == "run":
                 claim = _Claim(int(message["job"]["fencing_token"]), message["claim"])
                 self._is_busy = True
-                self._jobs.put(Job(message["job"], claim, Signal._subscribe))
+                self._jobs.put(_Job(message["job"], claim))
             elif message["type"] == "claim":
                 claim.update(message["claim"])
         if self._is_busy:

@@ -12,27 +12,25 @@ from collections.abc import Callable
 from .. import aio
 from .._core import timing
 from .._core.engine import EngineRef
-from .._core.wire import Json
-from ..aio._job import BaseJob, Claim
+from ..aio._job import BaseJob
 from ..errors import Invalid, JobFailed
 from . import green
 from .runner import Runner, Signal, Threads
-
-When = Callable[[timing.Signal, Callable[[], object]], object]
 
 
 class Job(BaseJob):
     """A claimed job. A long handler should call `check` regularly."""
 
-    def __init__(self, message: Json, claim: Claim, when: When) -> None:
-        super().__init__(message, claim)
-        self._when = when
-        self.lost: Signal = Signal(claim.lost)
+    def __init__(self, run: Runner, inner: aio.Job) -> None:
+        super().__init__(inner._message, inner._claim)
+        self._run = run
+        self._effects = inner._effects
+        self.lost: Signal = Signal(inner.lost)
         """Fires when the handler should stop. A handler gives up by raising, because returning acknowledges."""
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls `callback` when `lost` fires. A client's callbacks share one thread."""
-        self._when(self._claim.lost, callback)
+        self._run.when(self._claim.lost, callback)
 
 
 def call_handler(handler: Callable[[Job], object], job: Job) -> Exception | None:
@@ -65,8 +63,7 @@ class HandlerThreads(Threads):
         loop, standby = asyncio.get_running_loop(), self._run.loop.standby
         outcome: asyncio.Future[Exception | None] = loop.create_future()
         context = contextvars.copy_context()
-        job = Job(inner._message, inner._claim, self._run.when)
-        job._effects = inner._effects
+        job = Job(self._run, inner)
 
         def work() -> None:
             raised = context.run(call_handler, self._handler, job)
