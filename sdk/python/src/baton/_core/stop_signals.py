@@ -10,6 +10,9 @@ from typing import Any
 
 from ..errors import Invalid
 
+# The kernel may deliver a signal to any thread, but Python runs the handler only once the main thread is awake.
+WAKE_INTERVAL = 0.2
+
 _subscribers: dict[Callable[[], object], None] = {}
 # The application's handlers, while ours is installed.
 _previous: dict[int, Any] = {}

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from .. import aio
-from .._core import wire
+from .._core import stop_signals, wire
 from ..aio._worker import WorkerOptions
 from ..errors import Invalid
 from ..records import DeadJob, Missed, NewJob, Overlap, Payload, Pushed, QueuePolicy, QueueStats, Schedule
 from .handler import HandlerThreads, Job
 from .processes import Processes
-from .runner import Runner
+from .runner import Runner, Signal
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -76,6 +76,8 @@ class Worker:
 
     def wait(self) -> None:
         """Waits until the worker has stopped. Raises the error that stopped it, such as `Denied`."""
+        while self._inner._stop_on_signals and not Signal(self._inner._finished).wait(stop_signals.WAKE_INTERVAL):
+            pass
         self._run(self._inner.wait)
 
     def _restore_signals(self) -> None:

@@ -155,6 +155,10 @@ class Worker:
             self._unsubscribe = stop_signals.subscribe(lambda: post(self._on_signal))
             self._finished._subscribe(self._unsubscribe)
 
+    async def _wake_for_signals(self) -> None:
+        while not await self._finished.wait(stop_signals.WAKE_INTERVAL):
+            pass
+
     def _on_signal(self) -> None:
         if self._signalled:
             self._grace_over._set()
@@ -172,6 +176,8 @@ class Worker:
         engine.stopping._subscribe(self._stopping._set)
         self._enclosure.watch(self._fail)
         grace = engine.spawn(self._keep_grace())
+        if self._stop_on_signals:
+            engine.spawn(self._wake_for_signals())
         pool = engine.spawn(self._pool.maintain(self, drained)) if self._pool else None
         try:
             await self._claim_jobs()
