@@ -377,8 +377,7 @@ fn a_stalled_handler_that_keeps_running_does_not_keep_its_shard() {
         let mut b = Running::manual(group.worker().id("b"));
         assert_eq!(old.shard.lost().await, LossReason::TimeLimit);
         b.next().await;
-        let failure = &group.info().await.unwrap().failures[0];
-        assert_eq!(failure.error, "the handler sent no heartbeat for 100ms");
+        assert_eq!(group.info().await.unwrap().failures[0].worker, "a");
     });
 }
 
