@@ -134,6 +134,7 @@ fn missed_ticks_follow_the_policy() {
             world.clock.fetch_add(220_000, Ordering::Relaxed);
             world.until(222).await;
             assert_eq!(world.ticks(), ticks);
+            assert_eq!(world.info().await.skips == 3, ticks.is_empty());
             assert_eq!(
                 world.last_result().await == RunResult::Skipped,
                 ticks.is_empty()
@@ -163,6 +164,61 @@ fn overlapping_ticks_follow_the_policy() {
             );
         });
     }
+}
+
+#[test]
+fn skipped_ticks_are_counted_until_a_tick_pushes_a_job() {
+    with_world(1, |world| async move {
+        let every_second = |overlap: Overlap| pb::Schedule {
+            overlap: overlap.into(),
+            ..schedule("* * * * * *")
+        };
+        world.set(every_second(Overlap::Forbid)).await;
+        world.until(4).await;
+        assert_eq!(world.info().await.skips, 3);
+        world.set(every_second(Overlap::Allow)).await;
+        world.until(5).await;
+        assert_eq!(world.info().await.skips, 0);
+    });
+}
+
+#[test]
+fn a_hung_sdk_worker_is_reported_but_not_a_poller_that_keeps_its_claim() {
+    with_world(1, |world| async move {
+        let (mut client, ttl_ms) = (world.client(), 60_000);
+        let policy = Policy {
+            time_limit_ms: Some(1000),
+            ..Policy::default()
+        };
+        world.put(keys("s").queue.policy(), policy.encode()).await;
+        world.set(schedule("*/2 * * * * *")).await;
+        world.until(4).await;
+        let label = String::new();
+        let opened = client.open_session(pb::OpenSessionRequest { ttl_ms, label });
+        let session = opened.await.unwrap().into_inner().session;
+        let mut claims = Vec::new();
+        for (session, time_limit_ms) in [(session, 0), (0, ttl_ms)] {
+            let next = client.next_jobs(pb::NextJobsRequest {
+                queue: "q".to_owned(),
+                session,
+                client_renews: session != 0,
+                time_limit_ms,
+                ..pb::NextJobsRequest::default()
+            });
+            claims.push(next.await.unwrap());
+        }
+        for (seconds, overdue) in [(20, 0), (24, 1)] {
+            world.until(seconds).await;
+            let queue = "q".to_owned();
+            let info = client.get_queue(pb::GetQueueRequest { queue }).await;
+            let info = info.unwrap().into_inner();
+            assert_eq!((info.stats.unwrap().taken, info.overdue), (2, overdue));
+        }
+        let overview = client.get_overview(pb::GetOverviewRequest::default()).await;
+        let problems = overview.unwrap().into_inner().problems;
+        let is_reported = |it: &pb::Problem| it.kind() == pb::problem::Kind::OverdueClaims;
+        assert!(problems.iter().any(is_reported), "{problems:?}");
+    });
 }
 
 #[test]
