@@ -10,6 +10,8 @@ import java.util.concurrent.TimeUnit;
 
 /** Validation and conversion of arguments. The server validates names. */
 final class Arguments {
+    private static final int MAX_DESCRIPTION_LENGTH = 1000;
+
     private Arguments() {}
 
     static int positive(String name, int value) {
@@ -38,6 +40,16 @@ final class Arguments {
             throw new InvalidException("invalid " + name + " " + value + ": must be positive and at most 49 days");
         }
         return millis(name, value);
+    }
+
+    /** Truncates an error or a message to the length that the server stores. */
+    static String description(String text) {
+        return wellFormed(text.substring(0, Math.min(text.length(), MAX_DESCRIPTION_LENGTH)));
+    }
+
+    /** Replaces unpaired surrogates, which the server would refuse. */
+    static String wellFormed(String text) {
+        return new String(text.getBytes(StandardCharsets.UTF_8), StandardCharsets.UTF_8);
     }
 
     /** Encodes text. String.getBytes would replace an unpaired surrogate with "?", and so merge distinct names. */

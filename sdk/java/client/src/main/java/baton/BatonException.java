@@ -34,6 +34,13 @@ public class BatonException extends RuntimeException {
         };
     }
 
+    /** Returns whether the server has rejected the call, as opposed to the client giving up on it. */
+    boolean isRefusal() {
+        return !(this instanceof UnavailableException
+                || this instanceof OutcomeUnknownException
+                || this instanceof ClosedException);
+    }
+
     /** Returns whether a background task should give up, because a retry would fail in the same way. */
     boolean isPermanent() {
         return this instanceof InvalidException

@@ -108,8 +108,13 @@ public abstract sealed class Grant permits Hold, Job {
 
     /** Starts the time limit, and returns its timer. */
     final Future<?> limitTo(long nanos) {
-        timeLimit = Clock.after(nanos);
+        setLimit(nanos);
         return context.threads.schedule(nanos, this::readClock);
+    }
+
+    /** Starts or moves the time limit, without a timer. */
+    final void setLimit(long nanos) {
+        timeLimit = Clock.after(nanos);
     }
 
     final boolean hasLimit() {

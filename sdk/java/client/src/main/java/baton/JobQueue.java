@@ -17,7 +17,11 @@ public final class JobQueue {
      * @param id ID of the job
      * @param existed whether nothing was pushed, because the queue has a job with the same key
      */
-    public record Pushed(String id, boolean existed) {}
+    public record Pushed(String id, boolean existed) {
+        static Pushed from(Json response) {
+            return new Pushed(response.text("id"), response.flag("existed"));
+        }
+    }
 
     /**
      * The number of jobs in each state.
@@ -59,17 +63,19 @@ public final class JobQueue {
 
     /** Pushes a job. */
     public Pushed push(NewJob job) {
-        return pushed(
+        return Pushed.from(
                 context.transport.write("/v1/queue/push", job.fields.copy().with("queue", name)));
     }
 
-    /** Pushes jobs in order, and none if one of them is invalid. */
+    /**
+     * Pushes any number of jobs in order, in parts of at most 1 MB and 10,000 jobs. A part is refused as a whole if one
+     * of its jobs is invalid or the queue is too full.
+     *
+     * @throws PartlyPushedException if a part other than the first fails
+     */
     public List<Pushed> pushMany(List<NewJob> jobs) {
-        Json request =
-                request().with("jobs", jobs.stream().map(job -> job.fields).toList());
-        return context.transport.write("/v1/queue/push-all", request).list("jobs", Json.class).stream()
-                .map(JobQueue::pushed)
-                .toList();
+        return BulkPush.run(
+                context.transport, name, jobs.stream().map(job -> job.fields).toList());
     }
 
     /** Starts a worker that runs up to {@code concurrency} jobs at a time. */
@@ -187,10 +193,6 @@ public final class JobQueue {
         Instant since = Instant.ofEpochMilli(dead.number("since_ms"));
         return new DeadJob(
                 job.text("id"), Job.payload(job), (int) job.number("attempt"), job.text("last_error"), since);
-    }
-
-    private static Pushed pushed(Json response) {
-        return new Pushed(response.text("id"), response.flag("existed"));
     }
 
     private Json request() {

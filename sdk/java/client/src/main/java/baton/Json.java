@@ -31,6 +31,11 @@ final class Json {
         return copy;
     }
 
+    /** Returns the encoded size in bytes. */
+    int size() {
+        return Arguments.utf8(toString()).length;
+    }
+
     boolean has(String name) {
         return fields.containsKey(name);
     }

@@ -6,6 +6,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
@@ -18,35 +19,40 @@ import java.util.function.Consumer;
  * {@link #await}.
  */
 public final class Worker implements AutoCloseable {
-    private static final int DEFAULT_ATTEMPTS = 25;
-    private static final int MAX_BATCH = 60;
-    private static final long POLL_MILLIS = 20_000;
+    private static final Duration DEFAULT_GRACE = Duration.ofSeconds(30);
+    /** Kubernetes kills a pod 30 s after SIGTERM. */
+    private static final Duration SIGNAL_GRACE = Duration.ofSeconds(25);
     /** Time after the grace period for a handler to give up and for its job to be returned. */
     private static final Duration GIVE_UP_TIMEOUT = Duration.ofSeconds(1);
 
-    private final Context context;
-    private final String queue;
-    private final int concurrency;
-    private final int attempts;
-    private final long timeLimit;
-    private final Duration grace;
-    private final JobRunner runner;
-    private final Task task;
-    private final ExecutorService pool;
-    /** The jobs that occupy a slot, and the monitor for waiting until one is free. */
-    private final Set<Job> running = new HashSet<>();
+    final Task task;
+    final Deliveries deliveries;
+    final CompletableFuture<Void> stopping = new CompletableFuture<>();
 
-    private final ThreadLocal<Boolean> isHandlerThread = ThreadLocal.withInitial(() -> false);
+    private final Context context;
+    private final String description;
+    private final int concurrency;
+    private final Duration grace;
+    /** Null if errors are only logged. */
+    private final Consumer<Throwable> onError;
+
+    private final JobPoller poller;
+    private final ExecutorService pool;
+    /** The attempts that occupy a slot, and the monitor for waiting until one is free. */
+    private final Set<Attempt> running = new HashSet<>();
+    /** Completes once the handlers have had time to react to the end of the grace period. */
+    private final CompletableFuture<Void> givenUp = new CompletableFuture<>();
+
+    private final ThreadLocal<Boolean> isAttemptThread = ThreadLocal.withInitial(() -> false);
     private volatile Future<?> graceTimer;
-    private Json policy;
 
     /** Processes jobs. */
     @FunctionalInterface
     public interface Handler {
         /**
          * Processes a job. Returning acknowledges it, and throwing fails it; see {@link JobFailedException}. The
-         * thread is interrupted if the job is lost or a stopping worker's grace period ends. To give up, throw any
-         * exception.
+         * thread is interrupted if the job is lost, reaches its time limit, or a stopping worker's grace period ends.
+         * To give up, throw any exception.
          */
         void handle(Job job) throws Exception;
     }
@@ -58,13 +64,13 @@ public final class Worker implements AutoCloseable {
         private int concurrency = 1;
         private int attempts;
         private long timeLimit;
-        private Duration grace = Duration.ofSeconds(30);
+        private Duration grace;
+        private boolean stopOnSignals;
         private Consumer<Throwable> onError;
 
         Builder(Context context, String queue) {
             this.context = context;
             this.queue = queue;
-            onError = error -> Threads.LOG.log(Level.WARNING, "error in a worker of queue \"" + queue + "\"", error);
         }
 
         /** Sets how many jobs run at a time, each in its own thread. The default is 1. */
@@ -79,7 +85,10 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
-        /** Sets how long an attempt may take. The default is the queue's policy, or else unlimited. */
+        /**
+         * Sets how long an attempt may take. The default is the queue's policy, or else unlimited. At the limit, the
+         * job fails and its handler is interrupted. A handler that does not stop keeps its slot.
+         */
         public Builder timeLimit(Duration value) {
             timeLimit = Clock.millis(Arguments.positiveMillis("timeLimit", value));
             return this;
@@ -88,6 +97,15 @@ public final class Worker implements AutoCloseable {
         /** Sets how long a stopping worker waits before it interrupts its handlers. The default is 30 s. */
         public Builder grace(Duration value) {
             grace = Duration.ofMillis(Arguments.millis("grace", value));
+            return this;
+        }
+
+        /**
+         * Stops the worker gracefully on SIGTERM and SIGINT, with a shutdown hook, and makes the default grace period
+         * 25 s. The job of a handler that ignores the interrupt is returned 1 s later.
+         */
+        public Builder stopOnSignals() {
+            stopOnSignals = true;
             return this;
         }
 
@@ -105,45 +123,48 @@ public final class Worker implements AutoCloseable {
 
     private Worker(Builder options, Handler handler) {
         context = options.context;
-        queue = options.queue;
+        description = "a worker of queue \"" + options.queue + "\"";
         concurrency = options.concurrency;
-        attempts = options.attempts;
-        timeLimit = options.timeLimit;
-        grace = options.grace;
+        boolean hooked = options.stopOnSignals;
+        grace = Objects.requireNonNullElse(options.grace, hooked ? SIGNAL_GRACE : DEFAULT_GRACE);
+        onError = options.onError;
         pool = context.threads.pool("job", concurrency);
         task = new Task(context, "worker");
-        runner = new JobRunner(task, handler, options.onError);
-        task.start(
-                this::work, new Shutdown.Loop(this::stop, TimeUnit.NANOSECONDS.convert(grace.plus(GIVE_UP_TIMEOUT))));
+        deliveries = new Deliveries(context);
+        poller = new JobPoller(this, context, options.queue, handler, options.attempts, options.timeLimit);
+        long patience = TimeUnit.NANOSECONDS.convert(grace.plus(GIVE_UP_TIMEOUT.multipliedBy(hooked ? 2 : 1)));
+        task.start(hooked ? this::workUntilExit : this::work, new Shutdown.Loop(this::stop, patience));
     }
 
     private void work() {
         try {
-            task.supervise(this::pollUntilStopped);
+            task.supervise(poller::run);
         } finally {
             stop();
             drain();
         }
     }
 
-    private void pollUntilStopped() {
-        for (int free = awaitFreeSlots(); !task.isStopping(); free = awaitFreeSlots()) {
+    private void workUntilExit() {
+        Thread hook = new Thread(this::stopBeforeExit, "baton-worker-exit");
+        Runtime.getRuntime().addShutdownHook(hook);
+        try {
+            work();
+        } finally {
             try {
-                poll(free);
-            } catch (BatonException e) {
-                if (task.isStopping()) {
-                    return;
-                }
-                runner.report(e);
-                if (e.isPermanent()) {
-                    throw e;
-                }
-                task.pause();
+                Runtime.getRuntime().removeShutdownHook(hook);
+            } catch (IllegalStateException e) {
+                // The JVM is exiting, and has started the hook.
             }
         }
     }
 
-    private int awaitFreeSlots() {
+    private void stopBeforeExit() {
+        givenUp.thenRun(() -> attempts().forEach(attempt -> spawn(attempt::abandon)));
+        close();
+    }
+
+    int awaitFreeSlots() {
         return Threads.uninterruptibly(() -> {
             synchronized (running) {
                 while (running.size() >= concurrency && !task.isStopping()) {
@@ -154,119 +175,101 @@ public final class Worker implements AutoCloseable {
         });
     }
 
-    private void poll(int free) {
-        if (policy == null) {
-            // The first poll already needs the limit of attempts, or a job that crashes its worker would never die.
-            Call get = context.transport.newCall("/v1/queue/get", Json.of("queue", queue));
-            policy = context.transport.run(task.track(get)).object("policy");
-        }
-        Session session = Threads.uninterruptibly(() -> context.session(Clock.after(context.settings.timeout)));
-        long poll = session.claims.beginPoll();
-        try {
-            claim(session, free);
-        } finally {
-            session.claims.endPoll(poll);
-        }
-    }
-
-    private void claim(Session session, int free) {
-        Json request = session.request()
-                .with("queue", queue)
-                .with("client_renews", true)
-                .with("most", Math.min(free, MAX_BATCH))
-                .with("wait_ms", POLL_MILLIS)
-                .with("attempts", attempts())
-                .with("value", context.settings.label());
-        Call call = new Call("/v1/queue/next", request, Clock.NEVER).write().longPoll(Clock.millis(POLL_MILLIS));
-        Json response;
-        try {
-            response = session.run(task.track(call));
-        } catch (BatonException e) {
-            if (session.loss() != null) {
-                return;
-            } else if (call.uncertain) {
-                abandon(session, call, request);
-            }
-            throw e;
-        }
-        policy = response.object("policy");
-        jobsOf(session, response).forEach(this::start);
-    }
-
-    /** Ends a poll whose outcome is unknown. Its claims would otherwise last as long as the session. */
-    private void abandon(Session session, Call poll, Json request) {
-        Call call = new Call(poll.path, request.with("abandon", true), Clock.NEVER);
-        call.requestId = poll.requestId;
-        jobsOf(session, session.run(call)).forEach(runner::giveBack);
-    }
-
-    private List<Job> jobsOf(Session session, Json response) {
-        return response.list("jobs", Json.class).stream()
-                .map(fields -> new Job(context, session, queue, fields))
-                .toList();
-    }
-
-    private int attempts() {
-        return attempts != 0 || policy.number("attempts") != 0 ? attempts : DEFAULT_ATTEMPTS;
-    }
-
-    private void start(Job job) {
-        boolean admitted;
+    List<Attempt> attempts() {
         synchronized (running) {
-            admitted = !task.isStopping() && running.add(job);
+            return List.copyOf(running);
         }
-        if (!admitted) {
-            runner.giveBack(job);
-            return;
-        }
+    }
+
+    Attempt start(Job job, Handler handler) {
+        Attempt attempt = new Attempt(this, job, handler);
         try {
-            int maxAttempts = attempts();
-            long limit = timeLimit != 0 ? timeLimit : Clock.millis(policy.number("time_limit_ms"));
+            synchronized (running) {
+                running.add(attempt);
+            }
             job.attach();
             pool.execute(() -> {
                 try {
-                    isHandlerThread.set(true);
-                    runner.run(job, maxAttempts, limit);
+                    isAttemptThread.set(true);
+                    attempt.run();
                 } finally {
-                    vacate(job);
+                    vacate(attempt);
                 }
             });
         } catch (Throwable e) {
             // The session returns a claim that no job accounts for.
-            vacate(job);
+            vacate(attempt);
             throw e;
         }
+        return attempt;
     }
 
-    private void vacate(Job job) {
-        job.detach();
+    /** Runs a step of an attempt whose own thread is in the handler. */
+    void spawn(Runnable step) {
+        Runnable marked = () -> {
+            isAttemptThread.set(true);
+            step.run();
+        };
+        context.threads.create("job-outcome", marked).start();
+    }
+
+    private void vacate(Attempt attempt) {
+        attempt.job.detach();
         synchronized (running) {
-            running.remove(job);
+            running.remove(attempt);
             running.notifyAll();
         }
+        attempt.settled.complete(null);
+        attempt.ended.complete(null);
     }
 
     private void drain() {
         pool.shutdown();
-        Threads.uninterruptibly(() -> pool.awaitTermination(Clock.NEVER, TimeUnit.NANOSECONDS));
+        for (Attempt attempt : attempts()) {
+            // A handler that has outlived its attempt may never return.
+            CompletableFuture.anyOf(attempt.ended, CompletableFuture.allOf(attempt.settled, givenUp))
+                    .join();
+        }
         graceTimer.cancel(false);
+    }
+
+    /** Passes an error to the application's callback, or else logs it. */
+    void report(Object subject, Throwable error) {
+        if (onError == null) {
+            Threads.LOG.log(Level.WARNING, "error in " + subject, error);
+        }
+        reportLogged(error);
+    }
+
+    /** Like {@link #report}, for an error that the caller has logged. */
+    void reportLogged(Throwable error) {
+        try {
+            if (onError != null) {
+                onError.accept(error);
+            }
+        } catch (RuntimeException | Error e) {
+            Threads.LOG.log(Level.ERROR, "the error callback of a worker failed", e);
+        }
     }
 
     /** Begins a graceful stop, as {@link #close} does, and returns at once. */
     public void stop() {
         synchronized (running) {
             if (!task.isStopping()) {
-                graceTimer = context.threads.schedule(TimeUnit.NANOSECONDS.convert(grace), this::interruptHandlers);
+                graceTimer = context.threads.schedule(TimeUnit.NANOSECONDS.convert(grace), this::endGrace);
                 task.stop();
                 running.notifyAll();
             }
         }
+        stopping.complete(null);
     }
 
-    private void interruptHandlers() {
+    private void endGrace() {
         synchronized (running) {
-            running.forEach(job -> job.dismiss(JobRunner.STOPPING));
+            running.forEach(attempt -> attempt.job.dismiss(Attempt.STOPPING));
         }
+        deliveries.limit();
+        context.threads.schedule(GIVE_UP_TIMEOUT.toNanos(), () -> givenUp.complete(null));
     }
 
     /**
@@ -280,13 +283,19 @@ public final class Worker implements AutoCloseable {
 
     /**
      * Stops claiming jobs and waits for the handlers. After the grace period it interrupts them, and each job whose
-     * handler then throws returns to the queue without counting an attempt.
+     * handler then throws returns to the queue without counting an attempt. A handler that is past its time limit is
+     * waited for only until 1 s after the grace period.
      */
     @Override
     public void close() {
         stop();
-        if (!isHandlerThread.get()) {
+        if (!isAttemptThread.get()) {
             task.joinUnlessExiting();
         }
+    }
+
+    @Override
+    public String toString() {
+        return description;
     }
 }

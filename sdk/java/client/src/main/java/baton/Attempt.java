@@ -1,0 +1,203 @@
+package baton;
+
+import java.lang.System.Logger.Level;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Supplier;
+
+/** One attempt at a job. It occupies a slot of its worker until the outcome is delivered and the handler has ended. */
+final class Attempt {
+    /** The loss that a stopping worker signals after its grace period. */
+    static final LostException STOPPING = new LostException(LostException.Code.CLAIM_ENDED, "the worker is stopping");
+
+    /** Timeout of the check for an extended time limit, and the least time left that counts as an extension. */
+    private static final long EXTENSION_TIMEOUT = Clock.millis(1000);
+
+    final Job job;
+    /** Completes when the outcome has been reported. A handler that is past its time limit may still run. */
+    final CompletableFuture<Void> settled = new CompletableFuture<>();
+    /** Completes when the slot is free. */
+    final CompletableFuture<Void> ended = new CompletableFuture<>();
+
+    private final Worker worker;
+    private final Context context;
+    private final Worker.Handler handler;
+    private final JobOutcome outcome;
+    private final AtomicBoolean settling = new AtomicBoolean();
+    private volatile Observation observation = Observation.NONE;
+    private volatile Thread handlerThread;
+    private Future<?> limitTimer;
+
+    Attempt(Worker worker, Job job, Worker.Handler handler) {
+        this.worker = worker;
+        this.job = job;
+        this.handler = handler;
+        context = job.context;
+        outcome = new JobOutcome(worker, job);
+    }
+
+    /** Runs the job in the calling thread. */
+    void run() {
+        try {
+            observation = job.observe();
+            boolean admitted = admit();
+            Throwable failure = admitted ? handle() : null;
+            job.end();
+            settle(() -> admitted ? conclude(failure) : outcome.giveBack());
+        } catch (Throwable e) {
+            settle(() -> new JobOutcome.Result(Hook.Outcome.ERROR, e));
+            throw e;
+        } finally {
+            settled.join();
+        }
+    }
+
+    /** Waits until the handler may start. Returns false if the job must be returned instead. */
+    private boolean admit() {
+        if (!job.isIsolated()) {
+            return mayStart();
+        }
+        CompletableFuture<Object> aborted = CompletableFuture.anyOf(worker.stopping, job.whenLost());
+        try {
+            for (Attempt other : worker.attempts()) {
+                if (other != this) {
+                    CompletableFuture.anyOf(other.settled, aborted).join();
+                }
+            }
+            return mayStart() && startSuspect(aborted) && mayStart();
+        } finally {
+            // Detaches the future from the worker's, which lives much longer.
+            aborted.cancel(false);
+        }
+    }
+
+    private boolean mayStart() {
+        return !worker.task.isStopping() && job.isHeld();
+    }
+
+    private boolean startSuspect(CompletableFuture<Object> aborted) {
+        Threads.LOG.log(Level.INFO, job + " is suspected of crashing its workers, and runs alone");
+        Call call = new Call("/v1/queue/start", job.claim(), Clock.NEVER);
+        aborted.thenRun(call::cancel);
+        try {
+            context.transport.run(call);
+            return true;
+        } catch (LostException e) {
+            job.lose(e);
+        } catch (BatonException e) {
+            if (!call.isCancelled()) {
+                worker.report(job, e);
+            }
+        }
+        return false;
+    }
+
+    private Throwable handle() {
+        handlerThread = Thread.currentThread();
+        try {
+            if (job.timeLimit() != 0) {
+                limitTo(job.timeLimit());
+            }
+            worker.task.enter();
+            job.nest();
+            job.beginWork();
+            job.check();
+            handler.handle(job);
+            return null;
+        } catch (Exception | Error e) {
+            return e;
+        } finally {
+            job.endWork();
+            cancelLimit();
+        }
+    }
+
+    private synchronized void limitTo(long nanos) {
+        if (handlerThread != null) {
+            job.expireIn(nanos, job.isLimitEnforced() ? EXTENSION_TIMEOUT : 0);
+            limitTimer = context.threads.schedule(nanos, () -> worker.spawn(this::enforceLimit));
+        }
+    }
+
+    private synchronized void cancelLimit() {
+        handlerThread = null;
+        if (limitTimer != null) {
+            limitTimer.cancel(false);
+        }
+    }
+
+    private void enforceLimit() {
+        if (!extend()) {
+            settle(this::timeOut);
+        }
+    }
+
+    /** Adopts a time limit that an operator has extended. Returns whether there is one. */
+    private boolean extend() {
+        if (!job.isLimitEnforced() || job.scope.loss() != null) {
+            return false;
+        }
+        long asked = Clock.now();
+        Json info;
+        try {
+            Json request = Json.of("queue", job.queue()).with("id", job.id());
+            info = context.transport.run(new Call("/v1/queue/job", request, asked + EXTENSION_TIMEOUT));
+        } catch (BatonException e) {
+            return false;
+        }
+        long left = Clock.millis(info.number("time_left_ms"));
+        if (info.object("job").number("fencing_token") != job.token() || left <= EXTENSION_TIMEOUT) {
+            return false;
+        }
+        limitTo(Clock.until(asked + left));
+        return job.scope.loss() == null;
+    }
+
+    private JobOutcome.Result timeOut() {
+        LostException overdue = job.overdue().about(job);
+        Thread hung = handlerThread;
+        if (hung != null) {
+            overdue.setStackTrace(hung.getStackTrace());
+        }
+        job.exceedLimit();
+        Threads.LOG.log(Level.WARNING, overdue.getMessage(), overdue);
+        return outcome.timeOut(overdue);
+    }
+
+    private JobOutcome.Result conclude(Throwable failure) {
+        LostException loss = job.knownLoss();
+        if (worker.task.isLost()) {
+            // The server fences an acknowledgement against the claim, but not against the worker's enclosing holds.
+            return outcome.giveBack();
+        } else if (loss != null && loss.code() == LostException.Code.TIME_LIMIT) {
+            return timeOut();
+        } else if (failure == null) {
+            return outcome.acknowledge();
+        }
+        return loss == null ? outcome.fail(failure) : outcome.giveBack();
+    }
+
+    /** Returns the job under its running handler, which is safe only because the JVM is about to exit. */
+    void abandon() {
+        settle(() -> {
+            Threads.LOG.log(Level.WARNING, "returning " + job + ": its handler has not stopped after the grace period");
+            return outcome.giveBack();
+        });
+    }
+
+    /** Reports the outcome, unless another thread has begun to. */
+    private void settle(Supplier<JobOutcome.Result> report) {
+        if (settling.compareAndSet(false, true)) {
+            try {
+                JobOutcome.Result result = report.get();
+                observation.end(result.outcome(), result.error());
+            } catch (Throwable e) {
+                observation.end(Hook.Outcome.ERROR, e);
+                throw e;
+            } finally {
+                settled.complete(null);
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+package baton;
+
+import static baton.MockServer.clientOf;
+import static baton.MockServer.error;
+import static baton.MockServer.response;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import java.io.IOException;
+import java.util.ArrayDeque;
+import java.util.List;
+import java.util.Queue;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.Function;
+import org.junit.jupiter.api.Test;
+
+class AttemptTest {
+    private static final String OK = response(200, "{}");
+    private static final String JOB = "{'id':'a','fencing_token':'7'}";
+
+    /** The outcomes, the starts of suspects and the end of the session, in order. */
+    private final BlockingQueue<String> events = new LinkedBlockingQueue<>();
+
+    private final CountDownLatch delivered = new CountDownLatch(1);
+
+    /** Returns a server that delivers one job in each poll. {@code script} responds to the calls about a job. */
+    private MockServer serverOf(Function<MockServer.Request, String> script, String... jobs) throws IOException {
+        Queue<String> waiting = new ArrayDeque<>(List.of(jobs));
+        return new MockServer(request -> switch (request.path()) {
+            case "/v1/session/open" -> response(200, "{'session':'1','ttl_ms':600000,'safe_ms':600000}");
+            case "/v1/session/watch" -> MockServer.stream("{}");
+            case "/v1/queue/next" -> {
+                if (request.body().number("most") == 0 || request.body().flag("abandon")) {
+                    yield response(200, "{'has_job_options':true}");
+                } else if (waiting.size() == 1) {
+                    delivered.countDown();
+                }
+                String job = waiting.poll();
+                yield job == null ? "" : response(200, "{'has_job_options':true,'jobs':[" + job + "]}");
+            }
+            default -> {
+                events.add((request.path() + " " + request.body().text("id")).strip());
+                yield script.apply(request);
+            }
+        });
+    }
+
+    private void expect(String... expected) throws InterruptedException {
+        for (String event : expected) {
+            assertEquals(event, events.take());
+        }
+    }
+
+    private static void loseSession(Job job) {
+        job.session.end(new LostException(LostException.Code.RENEWAL_FAILED, "test"));
+    }
+
+    @Test
+    void aSuccessIsRetriedAfterTheSessionsDeadlineAndBeforeItsRevocation() throws Exception {
+        Queue<String> responses = new ArrayDeque<>(List.of(error("UNAVAILABLE"), OK, OK));
+        try (MockServer server = serverOf(request -> responses.isEmpty() ? OK : responses.poll(), JOB);
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(1, AttemptTest::loseSession);
+            expect("/v1/queue/acknowledge a", "/v1/queue/acknowledge a", "/v1/session/close");
+        }
+    }
+
+    @Test
+    void aFailureAfterTheLossSignalIsNotCharged() throws Exception {
+        try (MockServer server = serverOf(request -> OK, JOB);
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(1, job -> {
+                loseSession(job);
+                job.check();
+            });
+            expect("/v1/queue/return a");
+        }
+    }
+
+    @Test
+    void aSuspectStartsAfterTheOtherOutcomes() throws Exception {
+        try (MockServer server = serverOf(request -> OK, JOB, "{'id':'b','fencing_token':'8','isolated':true}");
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(3, job -> delivered.await());
+            expect("/v1/queue/acknowledge a", "/v1/queue/start b", "/v1/queue/acknowledge b");
+        }
+    }
+
+    @Test
+    void anOlderClusterGetsNoNewFields() throws Exception {
+        CompletableFuture<Json> failure = new CompletableFuture<>();
+        try (MockServer server = new MockServer(request -> switch (request.path()) {
+                    case "/v1/session/open" -> response(200, "{'session':'1','ttl_ms':600000,'safe_ms':600000}");
+                    case "/v1/session/watch" -> MockServer.stream("{}");
+                    case "/v1/queue/next" ->
+                        request.body().number("most") == 0 ? OK : response(200, "{'jobs':[" + JOB + "]}");
+                    case "/v1/queue/fail" -> {
+                        failure.complete(request.body());
+                        yield OK;
+                    }
+                    default -> OK;
+                });
+                Client client = clientOf(server).build()) {
+            client.queue("q").worker().onError(error -> {}).start(job -> {
+                throw new IOException();
+            });
+            assertFalse(failure.get().has("stack_trace"));
+            assertFalse(server.requestsTo("/v1/queue/next").get(1).body().has("isolate"));
+        }
+    }
+}
