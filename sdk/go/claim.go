@@ -2,7 +2,6 @@ package baton
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"time"
 )
@@ -19,6 +18,11 @@ func (id claimID) address(body object) object {
 	return body
 }
 
+// outcomeRequest returns a call of /v1/queue/VERB that ends the claim.
+func (id claimID) outcomeRequest(verb string, body object) request {
+	return request{path: "/v1/queue/" + verb, body: id.address(body), id: newRequestID()}
+}
+
 // claimList is the message Claims.
 type claimList struct {
 	Revision int64 `json:",string"`
@@ -30,6 +34,8 @@ type claimTerms struct {
 	source *source
 	// timeLimit is 0 if there is none.
 	timeLimit time.Duration
+	// serverEnforces is set if the server also enforces the time limit, in which case an operator can extend it.
+	serverEnforces bool
 	// ownAttempts is the value of [JobAttempts], or 0.
 	ownAttempts int
 	// hasJobOptions comes from the poll's response, so that reporting an outcome needs no further call.
@@ -47,6 +53,8 @@ type claim struct {
 	output    []byte // nil if there is none
 	progress  progressReport
 	followUps followUps
+	// overdue is set once the handler has exceeded the time limit, even after another loss.
+	overdue *Error
 }
 
 // newClaim registers a claimed job. The caller must call forget.
@@ -55,9 +63,6 @@ func (s *session) newClaim(ctx context.Context, id claimID, terms claimTerms) *c
 	s.lock()
 	defer s.unlock()
 	c.initLocked(ctx, s, enclosing)
-	if c.timeLimit > 0 {
-		c.limitLocked(c.timeLimit, c.timeLimitLoss())
-	}
 	s.claims[id] = c
 	s.users++
 	if loss, ended := context.Cause(s.ctx).(*Error); ended {
@@ -71,10 +76,6 @@ func (c *claim) forget() {
 	defer c.s.unlock()
 	delete(c.s.claims, c.id)
 	c.s.leaveLocked()
-}
-
-func (c *claim) timeLimitLoss() *Error {
-	return lostError(LossTimeLimit, fmt.Sprintf("the job exceeded its time limit of %v", c.timeLimit))
 }
 
 // reconcileClaimsLocked compares the server's list of claims with the registered ones.
@@ -131,15 +132,10 @@ func (s *session) returnStrays() {
 			s.unlock()
 			if !registered {
 				// The call is refused if a worker has finished the job in the meantime.
-				_ = s.settle(id, "return", object{})
+				_ = s.deliver(id.outcomeRequest("return", object{}), nil)
 			}
 		}
 	}
-}
-
-// settle reports the outcome of a job through /v1/queue/VERB, for as long as the session lives.
-func (s *session) settle(id claimID, verb string, body object) error {
-	return s.deliver(request{path: "/v1/queue/" + verb, body: id.address(body), id: newRequestID()}, nil)
 }
 
 // amend changes the acknowledgement under the session's mutex, unless the handler has returned.

@@ -98,6 +98,7 @@ type wireJob struct {
 	MaxAttempts    int    `json:"max_attempts"`
 	TimeLimit      int64  `json:"time_limit_ms"`
 	Headers        map[string]string
+	Isolated       bool
 }
 
 // wireContent is a payload, which the server returns as text if it is valid UTF-8.

@@ -155,18 +155,14 @@ func TestPanicsGoexitAndBadPayloadsFailOnlyTheirJob(t *testing.T) {
 	}
 }
 
-func TestThePolicysTimeLimitFailsTheAttemptAfterTheHandlerReturns(t *testing.T) {
+func TestThePolicysTimeLimitSignalsTheHandler(t *testing.T) {
 	ctx, s := start(t)
 	q := s.Client.Queue("q")
-	must(q.SetPolicy(ctx, baton.QueuePolicy{TimeLimit: time.Second, Backoff: time.Hour}))(t)
+	must(q.SetPolicy(ctx, baton.QueuePolicy{TimeLimit: time.Second}))(t)
 	must(q.Push(ctx, "job"))(t)
 	a := receive(t, startWorker[string](ctx, t, q).attempts)
-
 	receive(t, a.ctx.Done())
 	isLost(t, context.Cause(a.ctx), baton.LossTimeLimit)
-	equal(t, must(q.Stats(ctx))(t).Claimed, 1)
-	a.result <- nil
-	awaitStats(ctx, t, q, baton.QueueStats{Delayed: 1, IdleWorkers: 1})
 }
 
 func TestTheWorkersTimeLimitOverridesThePolicy(t *testing.T) {

@@ -45,8 +45,13 @@ func crashError(recovered any) error {
 	if recovered == nil {
 		return errors.New("the goroutine has exited")
 	}
-	return fmt.Errorf("panic: %v\n%s", recovered, debug.Stack())
+	return &panicError{fmt.Sprintf("panic: %v", recovered), string(debug.Stack())}
 }
+
+// panicError is a recovered panic.
+type panicError struct{ message, stack string }
+
+func (p *panicError) Error() string { return p.message + "\n" + p.stack }
 
 // guardedHandler keeps a panic of the application's log handler out of the SDK's goroutines.
 type guardedHandler struct{ inner slog.Handler }

@@ -93,6 +93,16 @@ func notify(wake chan struct{}) {
 	}
 }
 
+// awaitClosed waits until done is closed. It reports false if ctx ends first.
+func awaitClosed(ctx context.Context, done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // alsoUntil returns a child of ctx that also ends when other does, with the cause of other.
 func alsoUntil(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -1,9 +1,7 @@
 package baton
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -42,8 +40,9 @@ func Grace(d time.Duration) WorkOption {
 	}
 }
 
-// TimeLimit sets the maximum duration of an attempt. The handler's context is then cancelled, and the attempt fails once
-// the handler has returned. Default: that of the queue's policy, or unlimited.
+// TimeLimit sets the maximum duration of an attempt. The handler's context is then cancelled, and the attempt fails at once.
+// A handler that does not stop counts toward the [Concurrency] until it returns, and its result is dropped. Default: that of
+// the queue's policy, or unlimited.
 func TimeLimit(d time.Duration) WorkOption {
 	return func(w *worker) error {
 		w.timeLimit = d
@@ -52,7 +51,8 @@ func TimeLimit(d time.Duration) WorkOption {
 }
 
 // OnError sets a function that receives each error that the worker survives, such as that of a handler, or [ErrLost] for a
-// refused acknowledgement. Several goroutines may call it at once. Default: log a warning.
+// refused acknowledgement. Several goroutines may call it at once. Default: log a warning, or a lost claim at
+// the info level.
 func OnError(report func(error)) WorkOption {
 	return func(w *worker) error {
 		w.onError = report
@@ -72,7 +72,8 @@ func checkNotNegative(name string, d time.Duration) error {
 // If the handler returns nil, the job is acknowledged. After an error or a panic, the job is retried with backoff; see also
 // [Permanent], [RetryIn] and [Postpone]. A payload that cannot be decoded is dead-lettered. The handler's context has the
 // values of ctx, and is cancelled with a cause that matches [ErrLost] when the handler should stop. Delivery is at least
-// once, so the handler must be idempotent.
+// once, so the handler must be idempotent. A handler that gives up must return an error: nil acknowledges the job even after
+// a loss, if the server still has the claim.
 //
 // When ctx ends, Work claims nothing new and gives the handlers a [Grace] period. It then cancels their contexts, and
 // returns each job whose handler gives up with an error to the queue, without counting the attempt. Work returns after
@@ -124,12 +125,19 @@ type worker struct {
 	onError               func(error)
 	enclosing             enclosure
 
-	slots    semaphore
-	handlers sync.WaitGroup
+	slots     semaphore
+	handlers  sync.WaitGroup
+	unsettled attemptSet
 	// graceOver ends when the handlers of a stopping worker must give up.
 	graceOver context.Context
-	// misses counts the consecutive polls that found the selected queue empty. Only claimJobs uses it.
+
+	// Only claimJobs uses the remaining fields.
+	// misses counts the consecutive polls that found the selected queue empty.
 	misses int
+	// hasJobOptions comes from the last response.
+	hasJobOptions bool
+	// suspect is the isolated attempt that the last poll has started, or nil.
+	suspect *attempt
 }
 
 func (w *worker) run(ctx context.Context) error {
@@ -142,6 +150,7 @@ func (w *worker) run(ctx context.Context) error {
 	stopping, stop := context.WithCancel(stopping)
 	graceOver, endGrace := context.WithCancel(context.Background())
 	w.slots, w.graceOver = make(semaphore, w.concurrency), graceOver
+	w.unsettled.all = map[*attempt]bool{}
 
 	// The grace period runs while the last poll is being abandoned.
 	var timer sync.WaitGroup
@@ -163,59 +172,20 @@ func (w *worker) run(ctx context.Context) error {
 	return err
 }
 
-// dismissal is the loss that signals a handler at the end of the grace period. The job is still claimed.
-func dismissal() *Error { return lostError(LossClaimEnded, "the worker is stopping") }
-
-// process runs the handler of a job and reports the outcome.
-func (w *worker) process(stopping context.Context, job wireJob, c *claim) {
-	defer w.handlers.Done()
-	defer w.slots.release()
-	defer c.forget()
-	work := &activity{kind: "job of queue", name: c.id.Queue, owned: &c.ownership, goroutine: goroutineID()}
-	begun := w.c.activities.begin(work)
-	defer w.c.activities.end(work)
-
-	observed := w.c.observe(c.ctx, Operation{OperationJob, "queue", c.id.Queue, job.Token, job.ID})
-	// This result remains if the handler calls runtime.Goexit.
-	result := errors.New("the handler exited its goroutine")
-	defer func() {
-		if value := recover(); value != nil {
-			result = crashError(value)
-		}
-		observed.end(w.conclude(c, result, c.finish(lostError(LossClaimEnded, "the handler has returned"))))
-	}()
-	if !begun || stopping.Err() != nil {
-		c.dismiss(dismissal())
-	}
-	if loss := c.check(); loss != nil {
-		result = loss
-		return
-	}
-	defer context.AfterFunc(w.graceOver, func() { c.dismiss(dismissal()) })()
-	if c.timeLimit > 0 {
-		defer time.AfterFunc(c.timeLimit, func() { c.lose(c.timeLimitLoss()) }).Stop()
-	}
-	result = c.source.handler(c.ctx, &Job[[]byte]{
-		Payload: job.content(), Queue: c.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
-		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(c.source), c.source.policy.Load().Attempts),
-		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), Headers: job.Headers, claim: c,
-	})
-}
-
-func (w *worker) reportJob(c *claim, err error) {
-	if err != nil {
-		w.report(c.id.Queue, fmt.Errorf("job %s: %w", c.id.ID, err))
-	}
-}
-
 // report passes on an error that the worker survives. queue is empty if the error concerns all queues.
 func (w *worker) report(queue string, err error) {
-	if w.onError != nil {
-		if len(w.sources) > 1 && queue != "" {
-			err = fmt.Errorf("queue %q: %w", queue, err)
-		}
-		w.onError(err)
+	if w.onError == nil {
+		w.c.t.log.Warn("baton: worker error", "queue", queue, "error", err)
+	}
+	w.callOnError(queue, err)
+}
+
+func (w *worker) callOnError(queue string, err error) {
+	if w.onError == nil {
 		return
 	}
-	w.c.t.log.Warn("baton: worker error", "queue", queue, "error", err)
+	if len(w.sources) > 1 && queue != "" {
+		err = fmt.Errorf("queue %q: %w", queue, err)
+	}
+	w.onError(err)
 }

@@ -2,83 +2,99 @@ package baton
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 )
 
+// stackTraceMax only keeps the request small. The server stores less.
+const stackTraceMax = 16_000
+
 // conclude acknowledges, fails, postpones or returns a job, given the handler's result and the signal that the handler got.
-func (w *worker) conclude(c *claim, result, signal error) (Outcome, error) {
-	override := overrideOf(result)
-	switch code := detailsOf(signal).Code; {
-	case signal != nil && c.enclosing.loss() != nil && c.s.alive():
-		// The server still counts the job as claimed.
-		w.reportJob(c, c.s.settle(c.id, "return", object{}))
-	case code == LossTimeLimit:
-		w.fail(c, signal)
-	case signal != nil && code != LossClaimEnded:
-		w.reportJob(c, signal)
+func (a *attempt) conclude(result, signal error) (Outcome, error) {
+	override, overdue := overrideOf(result), a.overdueError()
+	switch {
+	case signal != nil && a.enclosing.loss() != nil:
+		// The server fences an acknowledgement against the claim, but not against the holds that enclose the worker.
+		a.reportRefusal(a.send("return", object{}))
+	case overdue != nil:
+		a.log(slog.LevelWarn, "baton: a job has exceeded its time limit", "limit", a.timeLimit)
+		a.w.callOnError(a.id.Queue, a.wrap(overdue))
+		a.reportRefusal(a.send("fail", a.failure(overdue)))
+		return OutcomeLost, overdue
 	case result == nil:
-		err := w.acknowledge(c)
+		err := a.acknowledge(signal)
 		return outcomeOf(err), err
+	case isLoss(signal):
+		a.reportRefusal(signal)
+		// The server may still know the claim, and would count an attempt when the session ends.
+		a.reportUnlessLost(a.send("return", object{}))
 	case override != nil && override.postponed:
-		if err := w.postpone(c, override.delay); err != nil {
+		if err := a.postpone(override.delay); err != nil {
 			return outcomeOf(err), err
 		}
 		return OutcomePostponed, nil
 	case signal != nil:
-		w.reportJob(c, c.s.settle(c.id, "return", object{}))
+		a.reportRefusal(a.send("return", object{}))
 		return OutcomeCancelled, signal
 	default:
-		w.fail(c, result)
+		a.report(result)
+		a.reportRefusal(a.send("fail", a.failure(result)))
 		return OutcomeError, result
 	}
 	return outcomeOf(signal), signal
 }
 
-func (w *worker) acknowledge(c *claim) error {
-	body, writes := c.acknowledgement()
-	err := c.s.settle(c.id, "acknowledge", body)
-	w.reportJob(c, err)
+// isLoss reports whether a handler's signal is more than a [dismissal].
+func isLoss(signal error) bool { return signal != nil && detailsOf(signal).Code != LossClaimEnded }
+
+func (a *attempt) acknowledge(signal error) error {
+	body, writes := a.acknowledgement()
+	refusal := a.send("acknowledge", body)
+	err, gone := refusal, errors.Is(refusal, ErrLost)
+	if isLoss(signal) && (gone || errors.Is(refusal, ErrClosed)) {
+		// The signal has the cause.
+		err = signal
+	}
+	a.reportRefusal(err)
 	// A quota, a write guard or a full queue can refuse the results and follow-ups. The job must not stay claimed.
-	if err != nil && (writes || !errors.Is(err, ErrLost)) {
-		w.failRefused(c, err)
+	if isRefusal(refusal) && (writes || !gone) {
+		a.failRefused(refusal)
 	}
 	return err
 }
 
-func (w *worker) postpone(c *claim, delay time.Duration) error {
+func (a *attempt) postpone(delay time.Duration) error {
 	var err error = noJobOptionsError("Postpone")
-	if c.hasJobOptions {
-		err = c.s.settle(c.id, "return", object{"delay_ms": millis(delay)})
+	if a.hasJobOptions {
+		err = a.send("return", object{"delay_ms": millis(delay)})
 	}
-	w.reportJob(c, err)
+	a.reportRefusal(err)
 	switch {
-	case !c.hasJobOptions:
-		w.failRefused(c, RetryIn(delay, err))
-	case err != nil && !errors.Is(err, ErrLost):
-		w.failRefused(c, err)
+	case !a.hasJobOptions:
+		a.failRefused(RetryIn(delay, err))
+	case isRefusal(err) && !errors.Is(err, ErrLost):
+		a.failRefused(err)
 	}
 	return err
 }
 
 // failRefused fails a job whose outcome the server has refused.
-func (w *worker) failRefused(c *claim, refusal error) {
-	if err := c.s.settle(c.id, "fail", w.failure(c, refusal)); !errors.Is(err, ErrLost) {
-		w.reportJob(c, err)
-	}
-}
-
-func (w *worker) fail(c *claim, cause error) {
-	w.reportJob(c, cause)
-	w.reportJob(c, c.s.settle(c.id, "fail", w.failure(c, cause)))
-}
+func (a *attempt) failRefused(refusal error) { a.reportUnlessLost(a.send("fail", a.failure(refusal))) }
 
 // failure returns the fields of a FailJob request.
-func (w *worker) failure(c *claim, cause error) object {
+func (a *attempt) failure(cause error) object {
 	// A worker's limit of 1 would dead-letter the job in spite of its own limit.
-	body := object{"reason": displayText(cause), "attempts": cmp.Or(c.ownAttempts, w.attemptLimit(c.source))}
+	body := object{"reason": displayText(cause), "attempts": cmp.Or(a.ownAttempts, a.w.attemptLimit(a.source))}
+	if reason, trace := splitStackTrace(cause); trace != "" && a.hasJobOptions {
+		if len(trace) > stackTraceMax {
+			trace = trace[:stackTraceMax/2] + "\n...\n" + trace[len(trace)-stackTraceMax/2:]
+		}
+		body["reason"], body["stack_trace"] = reason, strings.ToValidUTF8(trace, "?")
+	}
 	switch override := overrideOf(cause); {
 	case override == nil:
 	case override.permanent:
@@ -89,5 +105,73 @@ func (w *worker) failure(c *claim, cause error) object {
 	return body
 }
 
+// splitStackTrace returns the text of an error, and the stack trace of a panic or of an error that prints one with %+v.
+func splitStackTrace(err error) (reason, trace string) {
+	if p, panicked := err.(*panicError); panicked {
+		return displayText(p.message), p.stack
+	}
+	// Wrappers such as fmt.Errorf and Permanent do not pass the verb on.
+	var detailed fmt.Formatter
+	if errors.As(err, &detailed) {
+		if text := fmt.Sprintf("%+v", detailed); text != fmt.Sprint(detailed) {
+			trace = text
+		}
+	}
+	return displayText(err), trace
+}
+
 // displayText formats a value as valid UTF-8, and truncates it to the length that the server stores.
 func displayText(value any) string { return strings.ToValidUTF8(fmt.Sprintf("%.1000v", value), "?") }
+
+// send delivers an outcome through /v1/queue/VERB.
+func (a *attempt) send(verb string, body object) error {
+	return a.w.deliver(context.Background(), a.id.outcomeRequest(verb, body))
+}
+
+// deliver retries a call until the server decides it, or until shortly after the grace period of a stopping worker. The end
+// of the session does not end the retries: the server may still know the claim, and fences the call.
+func (w *worker) deliver(ctx context.Context, req request) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(w.graceOver, func() {
+		sleep(ctx, cleanupTimeout)
+		cancel()
+	})()
+	req.persistent = true
+	for retries := 0; ; retries++ {
+		_, err := w.c.t.call(ctx, req, nil)
+		switch {
+		case err == nil, reasonOf(err) == reasonAlreadyApplied:
+			return nil
+		case isRefusal(err), errors.Is(err, ErrClosed):
+			return err
+		case !sleep(ctx, backoff(retries)):
+			return newError(ErrOutcomeUnknown, "the worker stopped before %s was confirmed: %v", req.path, err)
+		}
+	}
+}
+
+// isRefusal reports whether a call has failed with a definite response, which a retry would not change.
+func isRefusal(err error) bool {
+	return reasonOf(err) != "" && !isOutage(err) || errors.Is(err, ErrInvalid)
+}
+
+func (a *attempt) wrap(err error) error { return fmt.Errorf("job %s: %w", a.id.ID, err) }
+
+func (a *attempt) report(err error) { a.w.report(a.id.Queue, a.wrap(err)) }
+
+// reportRefusal reports the error of a call, if any. A claim that has ended is normal, for example after a cancellation.
+func (a *attempt) reportRefusal(err error) {
+	if !errors.Is(err, ErrLost) {
+		a.reportUnlessLost(err)
+		return
+	}
+	a.log(slog.LevelInfo, "baton: a job is no longer claimed", "reason", err)
+	a.w.callOnError(a.id.Queue, a.wrap(err))
+}
+
+func (a *attempt) reportUnlessLost(err error) {
+	if err != nil && !errors.Is(err, ErrLost) {
+		a.report(err)
+	}
+}

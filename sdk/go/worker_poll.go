@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -45,9 +46,16 @@ func (w *worker) claimJobs(ctx context.Context) error {
 		// Only this goroutine takes slots, so the free ones stay free.
 		w.slots.release()
 		queue, err := w.poll(ctx)
+		if w.suspect != nil {
+			awaitClosed(ctx, w.suspect.settled)
+			w.suspect = nil
+		}
 		switch kind := detailsOf(err).Kind; {
 		case err == nil, ctx.Err() != nil:
 			failures = 0
+		case kind == ErrInvalid && w.hasJobOptions && strings.Contains(err.Error(), "unknown field"):
+			// An older server has taken over the endpoint.
+			w.hasJobOptions = false
 		case kind == ErrDenied, kind == ErrInvalid, kind == ErrUnsupported:
 			return err
 		default:
@@ -87,14 +95,16 @@ func (w *worker) selectSource(ctx context.Context) (*source, error) {
 		return nil, err
 	}
 	var response struct {
-		Queue  string
-		Policy wirePolicy
+		Queue         string
+		Policy        wirePolicy
+		HasJobOptions bool `json:"has_job_options"`
 	}
 	body := object{"queues": w.weights, "wait_ms": millis(longPoll)}
 	req := request{path: "/v1/queue/select", body: body, lane: laneLong, wait: longPoll, persistent: true}
 	if _, err := w.c.t.call(ctx, req, &response); err != nil {
 		return nil, err
 	}
+	w.hasJobOptions = response.HasJobOptions
 	src := w.sources[response.Queue]
 	if src != nil {
 		src.setPolicy(response.Policy)
@@ -121,6 +131,9 @@ func (w *worker) claimFrom(ctx context.Context, src *source, most int, wait time
 	if src.policy.Load() != nil {
 		body["most"], body["wait_ms"], body["attempts"] = min(most, cap(w.slots)-len(w.slots)), millis(wait), w.attemptLimit(src)
 		req.id, req.lane, req.wait, req.persistent = newRequestID(), laneLong, wait, true
+		if w.hasJobOptions {
+			body["enforce_time_limit"], body["time_limit_ms"], body["isolate"] = true, min(millis(w.timeLimit), math.MaxUint32), true
+		}
 	}
 	var response pollResponse
 	if _, err = s.call(ctx, req, &response); err != nil {
@@ -139,12 +152,15 @@ func (w *worker) claimFrom(ctx context.Context, src *source, most int, wait time
 		}
 	}
 	policy := src.setPolicy(response.Policy)
+	w.hasJobOptions = response.HasJobOptions
 	for _, job := range response.Jobs {
-		_ = w.slots.acquire(context.Background())
-		terms := claimTerms{src, cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), job.MaxAttempts, response.HasJobOptions}
-		c := s.newClaim(context.WithoutCancel(ctx), claimID{src.name, job.ID, job.Token}, terms)
-		w.handlers.Add(1)
-		go w.process(ctx, job, c)
+		c := s.newClaim(context.WithoutCancel(ctx), claimID{src.name, job.ID, job.Token}, claimTerms{
+			source: src, ownAttempts: job.MaxAttempts, hasJobOptions: response.HasJobOptions,
+			timeLimit: cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), serverEnforces: job.TimeLimit > 0,
+		})
+		if a := w.start(ctx, job, c); job.Isolated {
+			w.suspect = a
+		}
 	}
 	return len(response.Jobs), err
 }

@@ -1,0 +1,143 @@
+package baton
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+)
+
+// attempt is one run of a job. It occupies a slot of its worker until the outcome is reported and the handler has returned.
+type attempt struct {
+	*claim
+	w        *worker
+	observed *observation
+	outcome  sync.Once
+	// settled is closed once the outcome is reported. A handler that is past its time limit may still run.
+	settled chan struct{}
+}
+
+// attemptSet has the attempts of a worker that are not settled.
+type attemptSet struct {
+	mu  sync.Mutex
+	all map[*attempt]bool
+}
+
+func (s *attemptSet) add(a *attempt) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all[a] = true
+}
+
+func (s *attemptSet) remove(a *attempt) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, a)
+}
+
+func (s *attemptSet) snapshot() map[*attempt]bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.all)
+}
+
+// start runs a claimed job in the background.
+func (w *worker) start(stopping context.Context, job wireJob, c *claim) *attempt {
+	a := &attempt{claim: c, w: w, settled: make(chan struct{})}
+	_ = w.slots.acquire(context.Background())
+	w.handlers.Add(1)
+	w.unsettled.add(a)
+	go a.run(stopping, job)
+	return a
+}
+
+// dismissal is the loss that signals a handler at the end of the grace period. The job is still claimed.
+func dismissal() *Error { return lostError(LossClaimEnded, "the worker is stopping") }
+
+// run calls the handler and reports the outcome.
+func (a *attempt) run(stopping context.Context, job wireJob) {
+	w := a.w
+	work := &activity{kind: "job of queue", name: a.id.Queue, owned: &a.ownership, goroutine: goroutineID()}
+	begun := w.c.activities.begin(work)
+	leave := func() {
+		w.c.activities.end(work)
+		a.forget()
+		w.slots.release()
+		w.handlers.Done()
+	}
+	defer leave()
+
+	a.observed = w.c.observe(a.ctx, Operation{OperationJob, "queue", a.id.Queue, job.Token, job.ID})
+	// This result remains if the handler calls runtime.Goexit.
+	result := errors.New("the handler exited its goroutine")
+	defer func() {
+		if value := recover(); value != nil {
+			result = crashError(value)
+		}
+		a.settle(result)
+	}()
+	if !begun || job.Isolated && !a.isolate(stopping) || stopping.Err() != nil {
+		a.dismiss(dismissal())
+	}
+	if loss := a.check(); loss != nil {
+		result = loss
+		return
+	}
+	defer context.AfterFunc(w.graceOver, func() { a.dismiss(dismissal()) })()
+	if a.timeLimit > 0 {
+		defer a.enforceTimeLimit(a.interrupt)()
+	}
+	result = a.source.handler(a.ctx, &Job[[]byte]{
+		Payload: job.content(), Queue: a.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
+		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(a.source), a.source.policy.Load().Attempts),
+		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), Headers: job.Headers, claim: a.claim,
+	})
+}
+
+// isolate waits until a suspect is the worker's only job, and starts its attempt. It reports whether the handler may run.
+func (a *attempt) isolate(stopping context.Context) bool {
+	ctx, cancel := alsoUntil(stopping, a.ctx)
+	defer cancel()
+	for other := range a.w.unsettled.snapshot() {
+		if other != a && !awaitClosed(ctx, other.settled) {
+			return false
+		}
+	}
+	a.log(slog.LevelInfo, "baton: a job is suspected of crashing its workers, and runs alone")
+	err := a.w.deliver(ctx, request{path: "/v1/queue/start", body: a.id.address(object{})})
+	switch e := detailsOf(err); {
+	case err == nil, ctx.Err() != nil:
+	case e.Kind == ErrLost:
+		a.lose(&e)
+	default:
+		a.report(err)
+		// The job is claimed again as soon as it is returned.
+		sleep(ctx, time.Second)
+	}
+	return err == nil
+}
+
+// settle reports the first outcome only. A later call waits for that report.
+func (a *attempt) settle(result error) {
+	a.outcome.Do(func() {
+		defer close(a.settled)
+		defer a.w.unsettled.remove(a)
+		a.observed.end(a.conclude(result, a.finish(lostError(LossClaimEnded, "the handler has returned"))))
+	})
+}
+
+// interrupt settles a lost attempt without waiting for its handler.
+func (a *attempt) interrupt() {
+	// OnError and the hooks may call Close, which must not wait for this goroutine.
+	reporting := &activity{goroutine: goroutineID()}
+	a.w.c.activities.begin(reporting)
+	defer a.w.c.activities.end(reporting)
+	a.settle(a.check())
+}
+
+func (a *attempt) log(level slog.Level, message string, details ...any) {
+	a.w.c.t.log.Log(context.Background(), level, message, append([]any{"queue", a.id.Queue, "job", a.id.ID}, details...)...)
+}
