@@ -148,20 +148,6 @@ func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (P
 	return pushed, err
 }
 
-// PushMany enqueues several jobs in order. It enqueues none if a job is invalid or the queue is too full.
-func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
-	encoded := make([]object, len(jobs))
-	for i, job := range jobs {
-		var err error
-		if encoded[i], err = q.prepare(ctx, job); err != nil {
-			return nil, err
-		}
-	}
-	var response struct{ Jobs []Pushed }
-	err := q.c.t.write(ctx, "/v1/queue/push-all", object{"queue": q.name, "jobs": encoded}, &response)
-	return response.Jobs, err
-}
-
 // gatedOptions lists the fields of a job that need the capability job-options.
 var gatedOptions = []struct{ field, option string }{
 	{"attempts", "JobAttempts"},

@@ -1,0 +1,83 @@
+package baton
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+)
+
+const (
+	// partBytesMax is below the default request limits of the server (1.5 MiB) and of nginx (1 MiB).
+	partBytesMax = 1_000_000
+	partJobsMax  = 10_000
+)
+
+// PartlyPushedError means that [Queue.PushMany] failed after it had pushed some of its jobs.
+type PartlyPushedError struct {
+	// Pushed has the results of the first jobs, which were pushed.
+	Pushed []Pushed
+	// Uncertain is the number of jobs after those that may or may not have been pushed. The remaining ones were not.
+	Uncertain int
+
+	total int
+	cause error
+}
+
+// Error returns the counts and the cause.
+func (e *PartlyPushedError) Error() string {
+	rest := "the rest were not"
+	if e.Uncertain > 0 {
+		rest = fmt.Sprintf("the next %d may have been", e.Uncertain)
+	}
+	return fmt.Sprintf("baton: the first %d of %d jobs were pushed, and %s: %v", len(e.Pushed), e.total, rest, e.cause)
+}
+
+// Unwrap returns the error of the part that failed.
+func (e *PartlyPushedError) Unwrap() error { return e.cause }
+
+// PushMany enqueues any number of jobs in order. It sends them in parts of at most 10,000 jobs and 1 MB of JSON, which is about
+// 750 kB of payloads. A part enqueues nothing if one of its jobs is invalid or the queue is too full. If a part other than the
+// first fails, PushMany returns the results so far and a [*PartlyPushedError].
+func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
+	rest := make([]json.RawMessage, len(jobs))
+	for i, job := range jobs {
+		body, err := q.prepare(ctx, job)
+		if err == nil {
+			rest[i], err = encode(body)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	var pushed []Pushed
+	for {
+		part := firstPart(rest)
+		var response struct{ Jobs []Pushed }
+		if err := q.c.t.write(ctx, "/v1/queue/push-all", object{"queue": q.name, "jobs": part}, &response); err != nil {
+			if len(pushed) == 0 {
+				return nil, err
+			}
+			partial := &PartlyPushedError{Pushed: pushed, total: len(jobs), cause: err}
+			if detailsOf(err).inDoubt {
+				partial.Uncertain = len(part)
+			}
+			return pushed, partial
+		}
+		pushed = append(pushed, response.Jobs...)
+		if rest = rest[len(part):]; len(rest) == 0 {
+			return pushed, nil
+		}
+	}
+}
+
+// firstPart returns the jobs of the next request. A job above the size of a part gets a part of its own, and the server decides
+// whether it is too large.
+func firstPart(jobs []json.RawMessage) []json.RawMessage {
+	size := 0
+	for i, job := range jobs {
+		if size += len(job) + len(","); i == partJobsMax || i > 0 && size > partBytesMax {
+			return jobs[:i]
+		}
+	}
+	return jobs
+}

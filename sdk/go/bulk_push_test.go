@@ -1,0 +1,58 @@
+package baton_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"baton.example/baton"
+)
+
+func TestBulkPush(t *testing.T) {
+	run := queueTests(t)
+	// Two of these jobs fit into a part.
+	jobs := slices.Repeat([]baton.NewJob{{Payload: strings.Repeat("x", 350_000)}}, 5)
+	partial := func(t *testing.T, err error) (e *baton.PartlyPushedError) {
+		equal(t, errors.As(err, &e), true)
+		return e
+	}
+	run("a batch above the request limit keeps its order", func(ctx context.Context, t *testing.T, q queueFixture) {
+		pushed := must(q.PushMany(ctx, jobs))(t)
+		var listed []baton.Pushed
+		for job, err := range q.Jobs(ctx, baton.JobFilter{}) {
+			ok(t, err)
+			listed = append(listed, baton.Pushed{ID: job.ID})
+		}
+		equal(t, len(pushed), len(jobs))
+		equal(t, listed, pushed)
+	})
+	run("a refused part reports the pushed jobs", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 3}))(t)
+		pushed, err := q.PushMany(ctx, jobs)
+		is(t, err, baton.ErrQueueFull)
+		contains(t, err.Error(), "the first 2 of 5 jobs were pushed, and the rest were not")
+		equal(t, partial(t, err).Pushed, pushed)
+	})
+	run("an interrupted part is uncertain", func(ctx context.Context, t *testing.T, q queueFixture) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		p := newProxy(t, q.server)
+		var firstID sync.Map
+		p.set("/v1/queue/push-all", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			// A retry of the first part has the same request ID.
+			id := r.Header.Get("Grpc-Metadata-Baton-Request-Id")
+			if first, _ := firstID.LoadOrStore("id", id); first != id {
+				cancel()
+				hang(w, r, forward)
+				return
+			}
+			forward.ServeHTTP(w, r)
+		})
+		err := errorOf(p.client(t, baton.Options{}).Queue(q.name).PushMany(ctx, jobs))
+		equal(t, partial(t, err).Uncertain, 2)
+	})
+}
