@@ -19,12 +19,16 @@ use crate::{Client, Error, Refusal};
 /// How long a cluster is assumed to lack the RPCs before it is probed again, because it may have been upgraded.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
+const UNRESPONSIVE: &str = "the endpoint stopped responding";
+
 /// The result of the last probe for the job queue RPCs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum JobApi {
     #[default]
     Unknown,
     Present,
+    /// The cluster also has the capability `job-options`.
+    WithOptions,
     AbsentUntil(Instant),
 }
 
@@ -79,7 +83,7 @@ impl Client {
             return Ok(false);
         }
         match *self.shared.job_api.lock() {
-            JobApi::Present => return Ok(true),
+            JobApi::Present | JobApi::WithOptions => return Ok(true),
             JobApi::AbsentUntil(until) if Instant::now() < until => return Ok(false),
             JobApi::AbsentUntil(_) | JobApi::Unknown => {}
         }
@@ -107,6 +111,32 @@ impl Client {
         Ok(true)
     }
 
+    /// Returns whether the cluster has the capability `job-options`. A cluster without it ignores the fields that need it.
+    ///
+    /// The client caches only a positive result.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no endpoint responds.
+    pub async fn has_job_options(&self) -> Result<bool, Error> {
+        if self.is_namespaced() {
+            return Ok(false);
+        }
+        if matches!(*self.shared.job_api.lock(), JobApi::WithOptions) {
+            return Ok(true);
+        }
+        let (request, policy) = (v1::GetCapabilitiesRequest {}, self.policy(Rpc::Range));
+        let features = match call!(self, policy, BatonClient.get_capabilities(request)) {
+            Ok(capabilities) => capabilities.features,
+            Err(Error::Refused(refusal)) if !refusal.is_rate_limited() => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        let is_present = features.iter().any(|name| name == "job-options");
+        if is_present {
+            *self.shared.job_api.lock() = JobApi::WithOptions;
+        }
+        Ok(is_present)
+    }
+
     /// Acknowledges jobs and claims the next ones in one commit. A request that waits for a job does not time out while an
     /// endpoint is serving it.
     ///
@@ -129,7 +159,7 @@ impl Client {
             tokio::select! {
                 biased;
                 response = response => response,
-                () = self.endpoint_times_out() => Err(Status::unavailable("the endpoint stopped responding")),
+                () = self.endpoint_times_out() => Err(Status::unavailable(UNRESPONSIVE)),
             }
         };
         self.job_call(policy, send).await
@@ -159,6 +189,101 @@ impl Client {
     ) -> Result<v1::FailJobResponse, Error> {
         let send = |via| async move { service(via).fail_job(id.attach(request.clone())).await };
         self.job_call(self.job_policy(id), send).await
+    }
+
+    /// Releases a claim or postpones its job, without counting the attempt.
+    ///
+    /// # Errors
+    /// The same as [`next_jobs`](Self::next_jobs).
+    pub async fn return_job(
+        &self,
+        request: &v1::ReturnJobRequest,
+        id: &RequestId,
+    ) -> Result<v1::ReturnJobResponse, Error> {
+        let send = |via| async move { service(via).return_job(id.attach(request.clone())).await };
+        self.job_call(self.job_policy(id), send).await
+    }
+
+    /// Starts the attempt of an isolated job. Idempotent.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn start_job(
+        &self,
+        request: &v1::StartJobRequest,
+    ) -> Result<v1::StartJobResponse, Error> {
+        let send = |via| async move { service(via).start_job(request.clone()).await };
+        self.job_call(self.policy(Rpc::Put), send).await
+    }
+
+    /// Gives a claimed job a new visibility timeout. Safe to retry.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn extend_job(
+        &self,
+        request: &v1::ExtendJobRequest,
+    ) -> Result<v1::ExtendJobResponse, Error> {
+        let send = |via| async move { service(via).extend_job(request.clone()).await };
+        self.job_call(self.policy(Rpc::Put), send).await
+    }
+
+    /// Stores the progress of a running job. Safe to retry.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn report_progress(
+        &self,
+        request: &v1::ReportProgressRequest,
+    ) -> Result<v1::ReportProgressResponse, Error> {
+        let send = |via| async move { service(via).report_progress(request.clone()).await };
+        self.job_call(self.policy(Rpc::Put), send).await
+    }
+
+    /// Returns a job once it is completed or dead, or in any state after `wait_ms`.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn wait_for_job(
+        &self,
+        request: &v1::WaitForJobRequest,
+    ) -> Result<v1::JobInfo, Error> {
+        let send = |via| async move { service(via).wait_for_job(request.clone()).await };
+        self.long_poll(request.wait_ms, send).await
+    }
+
+    /// Waits up to `wait_ms` until one of several queues has a job that can be claimed.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn select_queue(
+        &self,
+        request: &v1::SelectQueueRequest,
+    ) -> Result<v1::SelectQueueResponse, Error> {
+        let send = |via| async move { service(via).select_queue(request.clone()).await };
+        self.long_poll(request.wait_ms, send).await
+    }
+
+    /// Sends a read that the server may hold for `wait_ms`, and fails over if the endpoint stops responding.
+    async fn long_poll<T, F>(&self, wait_ms: u32, send: impl Fn(Raw) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut policy = self.policy(Rpc::Range);
+        policy.limit = policy.limit.filter(|_| wait_ms == 0);
+        let wait = Duration::from_millis(wait_ms.into());
+        let limit = wait.saturating_add(self.shared.core.options.request_timeout);
+        let attempt = |via| {
+            let response = send(via);
+            async move {
+                tokio::select! {
+                    biased;
+                    response = response => response,
+                    _ = tokio::time::timeout(limit, self.endpoint_times_out()) => Err(Status::unavailable(UNRESPONSIVE)),
+                }
+            }
+        };
+        self.job_call(policy, attempt).await
     }
 
     /// Limits the first attempt like that of a read, so that a retry at another endpoint arrives while `id` is remembered.

@@ -106,12 +106,13 @@ pub use multi_lock::{MultiGuard, MultiLock};
 pub use mutex::{LockInfo, Mutex, MutexGuard, Waiter};
 pub use name::Name;
 pub use presence::Listing;
-pub use queue::{ActiveJob, Settled, Stop, Verdict, Worker};
+pub use queue::{ActiveJob, Handling, Settled, Stop, Verdict, Worker};
 pub use queue::{BulkChange, JobInfo, JobPage, JobQuery, JobState, QueuePolicy, QueueStatus};
 pub use queue::{
     ClaimInfo, DeadJob, Failed, Job, JobId, NewJob, Pushed, Queue, QueueCounts, QueueInfo,
     QueueView, Waiting,
 };
+pub use queue::{JobFailure, JobProgress, JobReference, OnDuplicate, WaitError};
 pub use rate_limiter::RateLimiter;
 pub use run_once::RunOnce;
 pub use rw_lock::{ReadGuard, RwLock, WriteGuard};

@@ -9,6 +9,7 @@ use baton_client::{Op, v1};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::job_queue::{Disposition, Finish};
 
+use super::capability::unsupported;
 use super::finish::Finished;
 use super::handle::{BYTES_MAX, Queue};
 use super::id::JobId;
@@ -37,7 +38,8 @@ pub(super) struct Acked {
 }
 
 impl Job {
-    /// Acknowledges the job, which deletes it, and returns the revision.
+    /// Acknowledges the job, which deletes it, and returns the revision. The same commit stores its [output](Self::set_output)
+    /// and pushes its [follow-ups](Self::then_push).
     ///
     /// Once polled, this runs in a task and completes even if you drop the future.
     ///
@@ -54,8 +56,13 @@ impl Job {
     ///
     /// The operations are puts and deletes, at most ten fewer than the server's `--max-txn-ops` (128 by default).
     ///
+    /// Any result other than a put with a UTF-8 key and no options needs a plain transaction, as every acknowledgement does on
+    /// etcd. That transaction does not [retain](crate::QueuePolicy::completed_retention) the job, and does not wake a job that
+    /// waits to [run after](crate::OnDuplicate::RunAfter) it, which therefore starts late.
+    ///
     /// # Errors
-    /// The same as [`ack`](Self::ack).
+    /// [`Error::Invalid`] if the job has an output or follow-ups and needs a plain transaction. Otherwise the same as
+    /// [`ack`](Self::ack).
     pub async fn ack_with<O: Into<Op>>(
         self,
         results: impl IntoIterator<Item = O>,
@@ -159,7 +166,7 @@ impl Queue {
         run_detached(async move {
             let (mut rest, mut lost, mut next) = (&jobs[..], Vec::new(), Vec::new());
             while !rest.is_empty() {
-                let shapes = rest
+                let shapes = rest[..compatible_len(rest)]
                     .iter()
                     .map(|(job, results)| (job.group().is_some(), &results[..]));
                 let batch;
@@ -201,7 +208,7 @@ impl Queue {
         batch: &[Ack<J>],
         claim: usize,
     ) -> Result<Option<Acked>, Error> {
-        if !self.inner.has_job_api().await? {
+        if !self.reports_on_server().await? {
             return Ok(None);
         }
         let Some(acknowledge) = batch.iter().map(done_job).collect() else {
@@ -211,14 +218,16 @@ impl Queue {
             acknowledge,
             ..self.next_request(claim)
         };
-        let Some(response) = self.inner.next_jobs(request, pending()).await? else {
+        let Some(mut response) = self.next_jobs(request, pending()).await? else {
             return Ok(None);
         };
-        let lost = response.lost.into_iter().filter_map(JobId::from_string);
+        let lost = std::mem::take(&mut response.lost)
+            .into_iter()
+            .filter_map(JobId::from_string);
         Ok(Some(Acked {
             revision: response.revision,
             lost: lost.collect(),
-            next: self.delivered(response.jobs, response.policy)?,
+            next: self.delivered(response)?,
         }))
     }
 
@@ -229,7 +238,11 @@ impl Queue {
     ) -> Result<Acked, Error> {
         let (mut acked, mut acks) = (Acked::default(), Vec::with_capacity(batch.len()));
         for (job, results) in batch {
-            let held = job.borrow().claim.held().await?;
+            let claim = &job.borrow().claim;
+            if !claim.effects.lock().is_empty() {
+                return Err(cannot_commit_effects(results));
+            }
+            let held = claim.held().await?;
             acks.push(Finish::new(held, Disposition::Ack, results.clone()));
         }
         while !acks.is_empty() {
@@ -259,13 +272,22 @@ pub(super) fn request_ops<O: Into<Op>>(ops: impl IntoIterator<Item = O>) -> Vec<
     ops.into_iter().map(|op| op.into().op).collect()
 }
 
+fn cannot_commit_effects(results: &[RequestOp]) -> Error {
+    match results.iter().all(is_job_result) {
+        true => unsupported("an output or follow-ups"),
+        false => Error::Invalid(
+            "the results of a job with an output or follow-ups must be puts with UTF-8 keys and no options".to_owned(),
+        ),
+    }
+}
+
 fn done_job<J: Borrow<Job>>((job, results): &Ack<J>) -> Option<v1::DoneJob> {
     let job = job.borrow();
     Some(v1::DoneJob {
         id: job.id().as_str().to_owned(),
         fencing_token: job.token().revision(),
         results: results.iter().map(job_result).collect::<Option<_>>()?,
-        ..v1::DoneJob::default()
+        ..job.claim.effects.lock().to_proto()
     })
 }
 
@@ -286,6 +308,25 @@ fn job_result(op: &RequestOp) -> Option<v1::JobResult> {
         key: str::from_utf8(key).ok()?.to_owned(),
         content: Some(v1::job_result::Content::Data(value.clone())),
     })
+}
+
+fn is_job_result(op: &RequestOp) -> bool {
+    job_result(op).is_some()
+}
+
+/// Returns how many of the first jobs may share a request. A job that needs a plain transaction must not take the others with
+/// it, because they would not be retained.
+fn compatible_len(jobs: &[Ack<Job>]) -> usize {
+    let kind = |(job, results): &Ack<Job>| {
+        let can_share = job.claim.effects.lock().can_share_request();
+        can_share.then(|| job.claim.has_job_options && results.iter().all(is_job_result))
+    };
+    let first = jobs.first().and_then(kind);
+    let compatible = jobs
+        .iter()
+        .take(BATCH_MAX)
+        .take_while(|job| first.is_some() && kind(job) == first);
+    compatible.count().max(1)
 }
 
 /// Returns how many of the first jobs go in one request, given whether each has a group, and its results.

@@ -3,17 +3,22 @@
 use std::time::{Duration, SystemTime};
 
 use baton_client::simulation::chance;
-use baton_client::{Get, Txn, pb, v1};
+use baton_client::{Get, RequestId, Txn, pb, v1};
 use baton_recipes_core::job_queue::{
-    Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, Policy, Shape, finish,
+    Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, JobOptions, Policy, Shape, finish,
 };
 use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
+use super::capability::unsupported;
+use super::effects::Effects;
 use super::handle::{Inner, Queue, after, malformed, now};
 use super::id::JobId;
+use super::rpc::{is_refusal, is_stale};
 use crate::dedup::TxnOutcome;
 use crate::response::revision;
+use crate::retry::is_transient;
 use crate::wall_clock::{millis, system_time};
 use crate::{Error, Fence, Token};
 
@@ -50,8 +55,15 @@ pub(super) struct Claim {
     pub payload: Bytes,
     pub attempt: u32,
     pub metadata: JobMetadata,
-    /// The policy at the time of the claim, with the handle's overrides.
+    /// The policy at the time of the claim, with the handle's overrides and the time limit that the server enforces.
     pub policy: Policy,
+    /// Whether the cluster had the capability `job-options` when it made the claim.
+    pub has_job_options: bool,
+    /// Whether the server enforces the time limit.
+    pub is_enforced: bool,
+    /// Whether the job is suspected of crashing its workers. Its attempt begins only with [`start`](Self::start).
+    pub is_isolated: bool,
+    pub effects: Mutex<Effects>,
     /// `None` if the server made the claim.
     held: Option<HeldJob>,
 }
@@ -72,11 +84,22 @@ impl Claim {
             attempt: claimed.job.attempt,
             metadata: claimed.job.metadata.clone(),
             policy,
+            has_job_options: false,
+            is_enforced: false,
+            is_isolated: false,
+            effects: Mutex::default(),
             held: Some(claimed.job),
         }
     }
 
-    pub(super) fn from_proto(queue: Queue, job: v1::Job, policy: Policy) -> Result<Self, Error> {
+    pub(super) fn from_proto(
+        queue: Queue,
+        job: v1::Job,
+        mut policy: Policy,
+        has_job_options: bool,
+    ) -> Result<Self, Error> {
+        let enforced = Some(job.time_limit_ms).filter(|limit| *limit > 0);
+        policy.time_limit_ms = enforced.or(policy.time_limit_ms);
         let text = |text: String| Some(text).filter(|text| !text.is_empty());
         let token = Token::from_revision(job.fencing_token);
         Ok(Self {
@@ -93,10 +116,19 @@ impl Claim {
                 error: text(job.last_error),
                 group: text(job.group),
                 key: text(job.key),
+                options: JobOptions {
+                    headers: job.headers,
+                    attempts: Some(job.max_attempts).filter(|most| *most > 0),
+                    ..JobOptions::default()
+                },
                 ..JobMetadata::default()
             },
             queue,
             policy,
+            has_job_options,
+            is_enforced: enforced.is_some(),
+            is_isolated: job.isolated,
+            effects: Mutex::default(),
             held: None,
         })
     }
@@ -155,11 +187,29 @@ impl Claim {
         )
     }
 
+    /// Starts the attempt of a suspect. Returns false if the claim is gone.
+    pub(super) async fn start(&self) -> Result<bool, Error> {
+        let session = self.queue.inner.session();
+        let request = v1::StartJobRequest {
+            queue: self.queue.name().to_owned(),
+            id: self.id.to_string(),
+            fencing_token: self.token.revision(),
+        };
+        let start = || session.client.start_job(&request);
+        match session.retry("start an isolated job", start).await {
+            Err(error) if is_refusal(&error, is_stale) => Ok(false),
+            started => started.map(|_| true),
+        }
+    }
+
     /// Reports a failed attempt.
     pub(super) async fn fail(&self, reason: &str, retry: Retry) -> Result<Failed, Error> {
         let inner = &self.queue.inner;
-        if inner.has_job_api().await?
-            && let Some(response) = inner.fail_job(&self.fail_request(reason, retry)).await?
+        if self.queue.reports_on_server().await?
+            && let Some(response) = self
+                .queue
+                .fail_job(&self.fail_request(reason, retry))
+                .await?
         {
             let response = response.ok_or_else(|| self.stale())?;
             return Ok(match response.dead {
@@ -191,10 +241,9 @@ impl Claim {
         let (attempts, retry_ms) = match retry {
             Retry::ByPolicy => {
                 let backoff = |_| self.policy.retry_ms(self.attempt, chance());
-                (
-                    overrides.attempts.unwrap_or(0),
-                    overrides.backoff_ms.map(backoff),
-                )
+                // To the server, a limit of 1 is a permanent failure, which would override the job's own limit.
+                let attempts = self.metadata.options.attempts.or(overrides.attempts);
+                (attempts.unwrap_or(0), overrides.backoff_ms.map(backoff))
             }
             Retry::After(delay) => (u32::MAX, Some(millis(delay))),
             Retry::Never => (1, None),
@@ -207,7 +256,26 @@ impl Claim {
             reason: reason.chars().take(4096).collect(),
             attempts,
             retry_ms,
-            ..v1::FailJobRequest::default()
+            stack_trace: self.effects.lock().stack_trace.clone(),
+        }
+    }
+
+    /// Delays the job without counting the attempt.
+    pub(super) async fn postpone(&self, delay: Duration) -> Result<(), Error> {
+        let returned = match self.has_job_options {
+            true => self.queue.return_job(&self.return_request(delay)).await?,
+            false => None,
+        };
+        let returned = returned.ok_or_else(|| unsupported("a postponement"))?;
+        returned.map(drop).ok_or_else(|| self.stale())
+    }
+
+    fn return_request(&self, delay: Duration) -> v1::ReturnJobRequest {
+        v1::ReturnJobRequest {
+            queue: self.queue.name().to_owned(),
+            id: self.id.to_string(),
+            fencing_token: self.token.revision(),
+            delay_ms: millis(delay),
         }
     }
 
@@ -216,16 +284,25 @@ impl Claim {
     pub(super) async fn release(&self) -> Result<(), Error> {
         let inner = &self.queue.inner;
         let client = inner.session.client();
+        let (request, id) = (self.return_request(Duration::ZERO), RequestId::random());
         let release = || async {
+            // Unlike the transaction, the RPC keeps the count of abandoned attempts that identifies a suspect.
+            if self.has_job_options {
+                match client.return_job(&request, &id).await {
+                    Err(error) if !is_transient(&error) => {}
+                    returned => return returned.map(drop),
+                }
+            }
             let request = match &self.held {
                 Some(held) => held.release(&inner.keys),
                 None => self
                     .parse_held(&client.txn(self.read_request()).await?)
                     .release(&inner.keys),
             };
-            client.txn(Txn { request }).await
+            client.txn(Txn { request }).await.map(drop)
         };
-        inner.session().until_settled(release).await.map(drop)
+        let released = inner.session().until_settled(&release).await;
+        self.queue.or_after_deadline(released, &release).await
     }
 
     /// Ends a claim whose worker cannot be told the result: fails the job for `reason` if there is one, and otherwise releases it.

@@ -8,16 +8,21 @@ use std::time::Duration;
 use baton_client::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::policy::{DEFAULT_PRIORITY, Spread};
 use baton_recipes_core::job_queue::{Keys, Policy};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
+use super::capability::unsupported;
 use super::id::JobId;
+use super::new_job::NewJob;
 use super::view::{self, QueueView};
+use super::worker::Phase;
 use crate::dedup::Lanes;
 use crate::session::Shared;
 use crate::{Error, Name, Session, wall_clock};
 
 /// Maximum estimated size of a request with more than one job.
 pub(super) const BYTES_MAX: usize = 1 << 20;
+
+type PushMiddleware = Arc<dyn Fn(&str, NewJob) -> NewJob + Send + Sync>;
 
 /// A priority job queue with at-least-once delivery. Jobs of equal priority are delivered in FIFO order.
 ///
@@ -34,6 +39,9 @@ pub(super) const BYTES_MAX: usize = 1 << 20;
 pub struct Queue {
     pub(super) inner: Arc<Inner>,
     pub(super) overrides: Arc<Policy>,
+    middleware: Option<PushMiddleware>,
+    /// Set in the handle of a running [`Worker`](crate::Worker), which isolates suspects and reports outcomes after an outage.
+    pub(super) worker: Option<watch::Receiver<Phase>>,
 }
 
 pub(super) struct Inner {
@@ -94,6 +102,8 @@ impl Session {
                 promoting: tokio::sync::Mutex::default(),
             }),
             overrides: Arc::default(),
+            middleware: None,
+            worker: None,
         })
     }
 }
@@ -138,12 +148,13 @@ impl Queue {
 
     /// Sets the visibility timeout. A worker loses a job this long after its last [heartbeat](crate::Job::heartbeat), and the
     /// attempt counts as [failed](crate::Job::fail). The default is that of the queue's policy. Without one, a worker
-    /// keeps a job for as long as its session lives.
+    /// keeps a job for as long as its session lives. A job's [own limit](crate::NewJob::time_limit) overrides both.
+    ///
+    /// A cluster with the capability `job-options` also enforces the limit, about 2 s later, in case this process is stuck.
     #[must_use]
     #[doc(alias = "visibility_timeout")]
     pub fn time_limit(mut self, limit: Duration) -> Self {
-        let millis = u32::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
-        Arc::make_mut(&mut self.overrides).time_limit_ms = Some(millis);
+        Arc::make_mut(&mut self.overrides).time_limit_ms = Some(limit_ms(limit));
         self
     }
 
@@ -153,6 +164,38 @@ impl Queue {
     pub fn capacity(mut self, most: u64) -> Self {
         Arc::make_mut(&mut self.overrides).capacity = Some(most);
         self
+    }
+
+    /// Adds push middleware, which can edit each job that this handle pushes and each follow-up of the jobs that it claims. It
+    /// gets the name of the target queue. Middleware runs in the caller's task, in the order in which it was added.
+    #[must_use]
+    pub fn on_push(
+        mut self,
+        middleware: impl Fn(&str, NewJob) -> NewJob + Send + Sync + 'static,
+    ) -> Self {
+        self.middleware = Some(match self.middleware.take() {
+            Some(earlier) => Arc::new(move |queue, job| middleware(queue, earlier(queue, job))),
+            None => Arc::new(middleware),
+        });
+        self
+    }
+
+    /// Applies the push middleware to a job for `queue`.
+    pub(super) fn intercept(&self, queue: &str, job: NewJob) -> NewJob {
+        match &self.middleware {
+            Some(middleware) => middleware(queue, job),
+            None => job,
+        }
+    }
+
+    /// Fails unless the cluster has the capability `job-options`. Waits through an outage, for as long as the session lives.
+    pub(super) async fn require_job_options(&self, feature: &str) -> Result<(), Error> {
+        let session = self.inner.session();
+        let probe = || session.client.has_job_options();
+        match session.retry("read the capabilities", probe).await? {
+            true => Ok(()),
+            false => Err(unsupported(feature)),
+        }
     }
 
     /// Combines the stored policy with this handle's overrides.
@@ -183,6 +226,11 @@ pub(super) fn stored_policy(found: &[KeyValue]) -> (Policy, i64) {
 
 pub(super) fn malformed(what: &str) -> Error {
     baton_client::Error::Malformed(what.to_owned()).into()
+}
+
+/// Rounds a time limit up to milliseconds, saturating.
+pub(super) fn limit_ms(limit: Duration) -> u32 {
+    u32::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)
 }
 
 /// Unix time in milliseconds.

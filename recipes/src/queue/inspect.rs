@@ -66,6 +66,8 @@ pub struct QueueCounts {
     pub behind: u64,
     /// Dead-lettered. These do not count towards the queue's length.
     pub dead: u64,
+    /// Acknowledged and [retained](crate::QueuePolicy::completed_retention). These do not count towards the queue's length.
+    pub completed: u64,
 }
 
 impl QueueCounts {
@@ -76,6 +78,7 @@ impl QueueCounts {
             delayed: stats.delayed,
             behind: stats.behind,
             dead: stats.dead,
+            completed: stats.completed,
         }
     }
 }

@@ -1,11 +1,16 @@
 //! A claimed job: its RAII guard and its outcomes other than the acknowledgement.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use baton_client::v1;
 use bytes::Bytes;
+use serde::Deserialize;
+use tokio::sync::watch;
 
 use super::finish::{Claim, Failed, Retry};
 use super::id::JobId;
@@ -26,6 +31,7 @@ pub struct Job {
     /// Built on first use, like `monitor`, because most jobs need neither.
     fence: OnceLock<Box<Fence>>,
     monitor: OnceLock<Monitor>,
+    pub(super) progress: OnceLock<watch::Sender<v1::JobProgress>>,
     /// Whether an outcome has been reported, so that nothing is left to release.
     is_settled: AtomicBool,
 }
@@ -46,12 +52,19 @@ impl Job {
             claim: Arc::new(claim),
             fence: OnceLock::new(),
             monitor: OnceLock::new(),
+            progress: OnceLock::new(),
             is_settled: AtomicBool::new(false),
         };
-        if job.time_limit().is_some() {
-            job.monitor();
+        if !job.claim.is_isolated {
+            job.start_time_limit();
         }
         job
+    }
+
+    pub(super) fn start_time_limit(&self) {
+        if self.time_limit().is_some() {
+            self.monitor();
+        }
     }
 
     fn monitor(&self) -> &Monitor {
@@ -69,7 +82,39 @@ impl Job {
         &self.claim.payload
     }
 
-    /// When the job was pushed. See [`JobId::enqueued`].
+    /// Parses the payload as JSON.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the payload is not a `T`.
+    pub fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
+        let invalid = |error| {
+            Error::Invalid(format!(
+                "cannot decode the payload of job {}: {error}",
+                self.id()
+            ))
+        };
+        serde_json::from_slice(self.payload()).map_err(invalid)
+    }
+
+    /// The name of the job's queue.
+    pub fn queue(&self) -> &str {
+        self.claim.queue.name()
+    }
+
+    /// The job's [headers](crate::NewJob::header).
+    pub fn headers(&self) -> &BTreeMap<String, String> {
+        &self.claim.metadata.options.headers
+    }
+
+    /// The maximum number of attempts: the job's own, or else that of the handle or of the queue's policy.
+    pub fn max_attempts(&self) -> Option<u32> {
+        let own = self.claim.metadata.options.attempts;
+        own.or(self.claim.policy.attempts)
+    }
+
+    /// When the job was pushed. See [`JobId::enqueued`]. For the job of a schedule, this is the time of its tick, however late
+    /// the job runs.
+    #[doc(alias = "tick")]
     pub fn enqueued(&self) -> Option<SystemTime> {
         self.id().enqueued()
     }
@@ -118,15 +163,25 @@ impl Job {
         self.time_left().map_or(session, |left| left.min(session))
     }
 
-    /// The visibility timeout of this claim: that of the [handle](crate::Queue::time_limit), or else of the queue's policy.
+    /// The visibility timeout of this claim: the job's [own](crate::NewJob::time_limit), or else that of the
+    /// [handle](crate::Queue::time_limit) or of the queue's policy.
     #[doc(alias = "visibility_timeout")]
     pub fn time_limit(&self) -> Option<Duration> {
         self.claim.time_limit()
     }
 
-    /// The time until the [visibility timeout](Self::time_limit) expires, or `None` if there is none.
+    /// The time until the [visibility timeout](Self::time_limit) expires, or `None` if there is none. It follows
+    /// `batonctl queue extend` if the cluster has the capability `job-options`.
     pub fn time_left(&self) -> Option<Duration> {
         self.monitor.get()?.time_left()
+    }
+
+    /// Resolves the next time that a heartbeat or an operator moves the end of the [visibility timeout](Self::time_left).
+    pub async fn time_left_changed(&self) {
+        match self.monitor.get().and_then(Monitor::timer) {
+            Some(timer) => timer.changed().await,
+            None => pending().await,
+        }
     }
 
     /// Resolves when the session ends, the [visibility timeout](Self::time_limit) expires, or the job is cancelled or purged
@@ -146,7 +201,8 @@ impl Job {
         own.or_else(|| self.claim.queue.inner.session.lost().now())
     }
 
-    /// Restarts the [visibility timeout](Self::time_limit), if there is one. Sends no request.
+    /// Restarts the [visibility timeout](Self::time_limit), if there is one. This does not block. If the server enforces the
+    /// timeout, a background task extends it there, about twice per timeout.
     ///
     /// # Errors
     /// [`Error::Lost`] if the job is already lost.
@@ -154,10 +210,8 @@ impl Job {
         if let Some(reason) = self.loss() {
             return Err(Error::Lost(reason));
         }
-        match self.time_limit() {
-            Some(limit) if !self.monitor().restart(limit) => {
-                Err(Error::Lost(LossReason::TimeLimit))
-            }
+        match self.monitor.get().and_then(Monitor::timer) {
+            Some(timer) if !timer.restart() => Err(Error::Lost(LossReason::TimeLimit)),
             _ => Ok(()),
         }
     }
@@ -172,7 +226,8 @@ impl Job {
             .await
     }
 
-    /// Reports a failure and retries the job after `pause`, regardless of its attempt count.
+    /// Reports a failure and retries the job after `pause`, regardless of the attempts that the handle or the policy allows. The
+    /// job's [own limit](crate::NewJob::attempts) still applies.
     ///
     /// # Errors
     /// The same as [`ack`](Self::ack).
@@ -199,17 +254,34 @@ impl Job {
         run_detached(async move { self.report_release().await }).await
     }
 
+    /// Makes the job available again after `delay`, without counting the attempt.
+    ///
+    /// # Errors
+    /// The same as [`ack`](Self::ack). The request is refused if the cluster lacks the capability `job-options`.
+    #[doc(alias = "snooze")]
+    pub async fn postpone(self, delay: Duration) -> Result<(), Error> {
+        run_detached(async move { self.report(self.claim.postpone(delay)).await }).await
+    }
+
     async fn fail_detached(self, reason: String, retry: Retry) -> Result<Failed, Error> {
         run_detached(async move { self.report_failure(&reason, retry).await }).await
     }
 
     pub(super) async fn report_failure(&self, reason: &str, retry: Retry) -> Result<Failed, Error> {
+        self.report(self.claim.fail(reason, retry)).await
+    }
+
+    /// Runs a request that ends the claim. If the request fails, the claim remains to be released.
+    pub(super) async fn report<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         self.settle();
-        let failed = self.claim.fail(reason, retry).await;
-        if !matches!(failed, Ok(_) | Err(Error::Stale { .. })) {
+        let result = request.await;
+        if !matches!(result, Ok(_) | Err(Error::Stale { .. })) {
             self.unsettle();
         }
-        failed
+        result
     }
 
     pub(super) async fn report_release(&self) -> Result<(), Error> {

@@ -6,8 +6,10 @@
 
 mod ack;
 mod ack_coalescing;
+mod capability;
 mod claim;
 mod dead_letter;
+mod effects;
 mod finish;
 mod handle;
 mod id;
@@ -15,10 +17,12 @@ mod inspect;
 mod job;
 mod manage;
 mod monitor;
+mod new_job;
 mod pop;
 mod push;
 mod rpc;
 mod scan;
+mod time_limit;
 mod view;
 mod worker;
 
@@ -28,7 +32,11 @@ pub use handle::Queue;
 pub use id::JobId;
 pub use inspect::{ClaimInfo, QueueCounts, QueueInfo, Waiting};
 pub use job::Job;
-pub use manage::{BulkChange, JobInfo, JobPage, JobQuery, JobState, QueuePolicy, QueueStatus};
-pub use push::{NewJob, Pushed};
+pub use manage::{
+    BulkChange, JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobState,
+    QueuePolicy, QueueStatus, WaitError,
+};
+pub use new_job::{NewJob, OnDuplicate};
+pub use push::Pushed;
 pub use view::QueueView;
-pub use worker::{ActiveJob, Settled, Stop, Verdict, Worker};
+pub use worker::{ActiveJob, Handling, Settled, Stop, Verdict, Worker};

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use baton_client::{Get, Watch};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
 use super::finish::Claim;
+use super::time_limit::Timer;
 use crate::response::revision;
 use crate::retry::Backoff;
 use crate::{LossReason, Lost};
@@ -18,33 +19,25 @@ pub(super) const WATCH_AFTER: Duration = Duration::from_millis(100);
 
 /// The handle of the task that monitors a claim. Dropping it ends the task.
 pub(super) struct Monitor {
-    state: watch::Sender<State>,
+    /// Whether the worker is ending the claim itself.
+    is_ending: watch::Sender<bool>,
+    /// `None` if the claim has no visibility timeout.
+    timer: Option<Timer>,
     lost: watch::Receiver<Option<LossReason>>,
 }
 
-#[derive(Clone, Copy)]
-struct State {
-    /// The end of the visibility timeout, if there is one.
-    deadline: Option<Instant>,
-    /// Whether the worker is ending the claim itself.
-    is_ending: bool,
-}
-
 impl Monitor {
-    /// A local timer suffices: if this process stalls, its session renewals stall too and the claim expires.
     pub(super) fn start(claim: &Arc<Claim>, is_ending: bool) -> Self {
-        let deadline = claim.time_limit().map(|limit| Instant::now() + limit);
-        let (state, changes) = watch::channel(State {
-            deadline,
-            is_ending,
-        });
+        let timer = claim.time_limit().map(Timer::start);
+        let (is_ending, changes) = watch::channel(is_ending);
         let (notify, lost) = watch::channel(None);
-        claim
-            .queue
-            .inner
-            .session()
-            .spawn(run(claim.clone(), changes, notify));
-        Self { state, lost }
+        let session = claim.queue.inner.session();
+        session.spawn(run(claim.clone(), timer.clone(), changes, notify));
+        Self {
+            is_ending,
+            timer,
+            lost,
+        }
     }
 
     pub(super) fn lost(&self) -> Lost {
@@ -55,35 +48,25 @@ impl Monitor {
         *self.lost.borrow()
     }
 
-    pub(super) fn time_left(&self) -> Option<Duration> {
-        let deadline = self.state.borrow().deadline?;
-        Some(match self.loss() {
-            Some(_) => Duration::ZERO,
-            None => deadline.saturating_duration_since(Instant::now()),
-        })
+    pub(super) fn timer(&self) -> Option<&Timer> {
+        self.timer.as_ref()
     }
 
-    /// Restarts the visibility timeout. Returns false if it has already expired.
-    pub(super) fn restart(&self, limit: Duration) -> bool {
-        self.state.send_if_modified(|state| {
-            let now = Instant::now();
-            let is_in_time = state.deadline > Some(now);
-            if is_in_time {
-                state.deadline = Some(now + limit);
-            }
-            is_in_time
-        })
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        let left = self.timer()?.left();
+        Some(self.loss().map_or(left, |_| Duration::ZERO))
     }
 
     /// Keeps the worker's own acknowledgement, failure or release from being reported as a loss.
     pub(super) fn expect_end(&self) {
-        self.state.send_modify(|state| state.is_ending = true);
+        self.is_ending.send_replace(true);
     }
 }
 
 async fn run(
     claim: Arc<Claim>,
-    mut changes: watch::Receiver<State>,
+    timer: Option<Timer>,
+    mut changes: watch::Receiver<bool>,
     notify: watch::Sender<Option<LossReason>>,
 ) {
     let mut session_lost = claim.queue.inner.session.lost();
@@ -92,25 +75,22 @@ async fn run(
             sleep(WATCH_AFTER).await;
             Box::pin(removal(&claim)).await;
         };
-        tokio::pin!(removed);
+        let expired = async {
+            match &timer {
+                Some(timer) => timer.expired(&claim).await,
+                None => pending().await,
+            }
+        };
+        tokio::pin!(removed, expired);
         loop {
-            let State {
-                deadline,
-                is_ending,
-            } = *changes.borrow_and_update();
-            let timeout = async {
-                match deadline {
-                    Some(deadline) => sleep_until(deadline).await,
-                    None => pending().await,
-                }
-            };
+            let is_ending = *changes.borrow_and_update();
             tokio::select! {
                 biased;
                 changed = changes.changed() => if changed.is_err() {
                     break LossReason::Released;
                 },
                 reason = &mut session_lost => break reason,
-                () = timeout, if !is_ending => break LossReason::TimeLimit,
+                () = &mut expired, if !is_ending => break LossReason::TimeLimit,
                 () = &mut removed, if !is_ending => break LossReason::Removed,
             }
         }

@@ -83,10 +83,13 @@ impl Queue {
     async fn claim_available(&self, most: usize) -> Result<Vec<Job>, Error> {
         let limit = most.clamp(1, BATCH_MAX);
         if self.inner.has_job_api().await? {
-            let queue = self.clone();
-            // The task outlives a cancelled call, and releases the jobs by dropping them.
-            let claiming = async move { queue.claim_on_server(limit, 0, pending()).await };
-            if let Some(jobs) = run_detached(claiming).await? {
+            let (queue, cleanup) = (self.clone(), self.inner.session().cleanup());
+            // The task outlives a cancelled call, and releases the jobs by dropping them before `cleanup`.
+            let claiming = async move {
+                let jobs = queue.claim_on_server(limit, 0, pending()).await?;
+                Ok::<_, Error>((jobs, cleanup))
+            };
+            if let (Some(jobs), _) = run_detached(claiming).await? {
                 return Ok(jobs);
             }
         }
@@ -152,10 +155,8 @@ impl Queue {
             wait_ms,
             ..self.next_request(limit)
         };
-        let response = self.inner.next_jobs(request, cancelled).await?;
-        response
-            .map(|it| self.delivered(it.jobs, it.policy))
-            .transpose()
+        let response = self.next_jobs(request, cancelled).await?;
+        response.map(|it| self.delivered(it)).transpose()
     }
 
     /// Returns a request that claims up to `limit` jobs with the session's lease.
@@ -168,19 +169,20 @@ impl Queue {
             attempts: self.overrides.attempts.unwrap_or(0),
             value: session.label().to_owned(),
             client_renews: true,
+            enforce_time_limit: true,
+            time_limit_ms: self.overrides.time_limit_ms.map_or(0, |limit| limit.max(1)),
+            isolate: self.worker.is_some(),
             ..v1::NextJobsRequest::default()
         }
     }
 
-    pub(super) fn delivered(
-        &self,
-        jobs: Vec<v1::Job>,
-        stored: Option<v1::QueuePolicy>,
-    ) -> Result<Vec<Job>, Error> {
-        let policy = self.effective(stored.unwrap_or_default().into());
-        let claim = |job| Claim::from_proto(self.clone(), job, policy).map(Job::new);
+    pub(super) fn delivered(&self, response: v1::NextJobsResponse) -> Result<Vec<Job>, Error> {
+        let policy = self.effective(response.policy.unwrap_or_default().into());
+        let claim = |job| {
+            Claim::from_proto(self.clone(), job, policy, response.has_job_options).map(Job::new)
+        };
         // All are converted first, so that an invalid job does not keep the others from being released.
-        let jobs: Vec<_> = jobs.into_iter().map(claim).collect();
+        let jobs: Vec<_> = response.jobs.into_iter().map(claim).collect();
         jobs.into_iter().collect()
     }
 }

@@ -1,114 +1,25 @@
 //! Pushing jobs.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, SystemTime};
 
 use baton_client::simulation::chance;
 use baton_client::{Code, Get, Op, Refusal, Txn, v1};
-use baton_recipes_core::job_queue::{self, Batch, Dir, InvalidJob, duplicate_of, stats};
+use baton_recipes_core::job_queue::{Batch, Dir, duplicate_of, stats};
 use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
 
-use super::handle::{BYTES_MAX, Inner, Queue, after, malformed, now, stored_policy};
+use super::capability::unsupported;
+use super::handle::{BYTES_MAX, Inner, Queue, malformed, now, stored_policy};
 use super::id::JobId;
+use super::new_job::NewJob;
 use super::rpc::is_refusal;
 use crate::Error;
 use crate::dedup::TxnOutcome;
-use crate::name::check_segment;
 use crate::task::run_detached;
-use crate::wall_clock::{millis, unix_time};
 
 /// Maximum jobs in one `PushJobs` call, so that the server can remember its response for a retry.
 const CALL_JOBS_MAX: usize = 4000;
-
-/// A job to [push](Queue::push): a payload and its options. Any bytes convert into a job with default options.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[must_use]
-pub struct NewJob(job_queue::NewJob);
-
-impl<P: AsRef<[u8]>> From<P> for NewJob {
-    fn from(payload: P) -> Self {
-        Self::new(payload)
-    }
-}
-
-impl NewJob {
-    /// Returns a job with this payload.
-    pub fn new(payload: impl AsRef<[u8]>) -> Self {
-        let payload = Bytes::copy_from_slice(payload.as_ref());
-        Self(job_queue::NewJob::new(payload))
-    }
-
-    /// Sets the priority, from 0 (first) to 65535 (last).
-    pub fn priority(mut self, priority: u16) -> Self {
-        self.0.priority = priority;
-        self
-    }
-
-    /// Delays the job. Producers and workers use their own wall clocks, so keep those synchronized.
-    pub fn delay(mut self, delay: Duration) -> Self {
-        self.0.due = Some(after(delay));
-        self
-    }
-
-    /// Delays the job until this time.
-    pub fn at(mut self, time: SystemTime) -> Self {
-        self.0.due = Some(millis(unix_time(time)));
-        self
-    }
-
-    /// Sets the ordering group. Jobs of one group run one at a time, in push order, and concurrently with other jobs.
-    pub fn group(mut self, group: impl Into<String>) -> Self {
-        self.0.metadata.group = Some(group.into());
-        self
-    }
-
-    /// Sets the deduplication key. The job is not pushed while the queue has another job with this key.
-    pub fn key(mut self, key: impl Into<String>) -> Self {
-        self.0.metadata.key = Some(key.into());
-        self
-    }
-
-    /// Estimates the bytes that the job adds to a transaction, which repeats its keys.
-    fn size(&self, queue: &str) -> usize {
-        let names = [&self.0.metadata.group, &self.0.metadata.key];
-        let names: usize = names.into_iter().flatten().map(String::len).sum();
-        let keys = if names > 0 || self.0.due.is_some() {
-            6
-        } else {
-            1
-        };
-        self.0.payload.len() + keys * (names + queue.len() + 100)
-    }
-
-    fn to_proto(&self) -> v1::NewJob {
-        let job = &self.0;
-        v1::NewJob {
-            content: Some(v1::new_job::Content::Data(job.payload.clone())),
-            priority: Some(job.priority.into()),
-            delay_ms: job.due.map_or(0, |due| due.saturating_sub(now())),
-            group: job.metadata.group.clone().unwrap_or_default(),
-            key: job.metadata.key.clone().unwrap_or_default(),
-            ..v1::NewJob::default()
-        }
-    }
-
-    fn validate(&self) -> Result<(), Error> {
-        let group = self.0.metadata.group.as_deref().unwrap_or_default();
-        match self.0.validate() {
-            Err(InvalidJob::DelayInGroup) => Err(Error::Invalid(format!(
-                "a job in group {group:?} cannot be delayed: it starts when the previous job of the group completes. Omit the \
-                 group or the start time"
-            ))),
-            Err(_) => check_segment("group name", group),
-            Ok(()) if self.0.metadata.key.as_deref() == Some("") => Err(Error::Invalid(
-                "job key must not be empty: omit it to allow duplicate jobs".to_owned(),
-            )),
-            Ok(()) => Ok(()),
-        }
-    }
-}
 
 /// The result of pushing one job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,7 +27,7 @@ impl NewJob {
 pub struct Pushed {
     /// The id of the new job, or of the existing job with the same [key](NewJob::key).
     pub id: JobId,
-    /// False if the push was deduplicated.
+    /// False if the push added no job, because it was deduplicated or has [replaced](crate::OnDuplicate::Replace) a job.
     pub is_new: bool,
 }
 
@@ -159,8 +70,12 @@ impl Queue {
         &self,
         jobs: impl IntoIterator<Item = J>,
     ) -> Result<Vec<Pushed>, Error> {
-        let jobs: Vec<NewJob> = jobs.into_iter().map(Into::into).collect();
+        let intercept = |job: J| self.intercept(self.name(), job.into());
+        let jobs: Vec<NewJob> = jobs.into_iter().map(intercept).collect();
         jobs.iter().try_for_each(NewJob::validate)?;
+        if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
+            Box::pin(self.require_job_options(option)).await?;
+        }
         let queue = self.clone();
         run_detached(async move {
             let mut pushed = Vec::with_capacity(jobs.len());
@@ -211,7 +126,7 @@ impl Queue {
             it.code == Code::ResourceExhausted
                 && it.message.starts_with("baton: the queue has no room")
         };
-        let response = match self.inner.push_jobs(&request).await {
+        let response = match self.push_jobs(&request).await {
             Ok(Some(response)) => response,
             Ok(None) => return Ok(None),
             Err(error) if is_refusal(&error, is_full) => {
@@ -234,6 +149,9 @@ impl Queue {
     }
 
     async fn push_portable(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
+        if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
+            return Err(unsupported(option));
+        }
         let inner = &self.inner;
         let batch = &jobs[..transaction_len(self.name(), jobs)];
         if is_first {
@@ -381,14 +299,5 @@ mod tests {
         assert_eq!(batch_len(&vec![NewJob::new(vec![0; BYTES_MAX + 1]); 2]), 1);
         let long_key = |key: &str| NewJob::new("").key(key.repeat(BYTES_MAX / 8));
         assert_eq!(batch_len(&["a", "b"].map(long_key)), 1);
-    }
-
-    #[test]
-    fn invalid_options_are_rejected_with_a_remedy() {
-        let error = |job: NewJob| job.validate().unwrap_err().to_string();
-        let both = NewJob::new("x").group("a").delay(Duration::from_secs(1));
-        assert!(error(both).contains("Omit the group or the start time"));
-        assert!(error(NewJob::new("x").group("a/b")).contains("use \"-\" or \".\""));
-        assert!(error(NewJob::new("x").key("")).contains("omit it"));
     }
 }

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use baton_client::{Error as ClientError, Outcome, Refusal, RequestId, v1};
 
-use super::handle::Inner;
+use super::handle::{Inner, Queue};
+use super::worker::Phase;
+use crate::retry::{Backoff, is_transient};
 use crate::{Error, LossReason};
 
 /// The request ID of a call, and what is known about its attempts.
@@ -15,13 +17,16 @@ struct Call {
     id: RequestId,
     /// Whether an attempt without a response may have taken effect, or may still do so.
     is_in_doubt: AtomicBool,
+    /// Whether the call reports the outcome of a job.
+    has_outcome: bool,
 }
 
 impl Call {
-    fn new() -> Self {
+    fn new(has_outcome: bool) -> Self {
         Self {
             id: RequestId::random(),
             is_in_doubt: AtomicBool::new(false),
+            has_outcome,
         }
     }
 
@@ -36,6 +41,20 @@ impl Call {
             result => unless_unimplemented(result),
         }
     }
+
+    /// Like [`conclude`](Self::conclude), but returns `Some(None)` if the job was not claimed with the call's token.
+    fn conclude_fenced<T>(&self, result: Result<T, Error>) -> Result<Option<Option<T>>, Error> {
+        match result {
+            // An earlier attempt would have been replayed, and a late one finds the claim gone too.
+            Err(error) if is_refusal(&error, is_stale) => Ok(Some(None)),
+            result => self.conclude(result.map(Some)),
+        }
+    }
+}
+
+/// Whether a call was refused because the job is not claimed with its fencing token.
+pub(super) fn is_stale(refusal: &Refusal) -> bool {
+    refusal.code == baton_client::Code::FailedPrecondition
 }
 
 fn unless_unimplemented<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
@@ -61,8 +80,47 @@ impl Inner {
         let probe = || self.session.client().has_job_api(self.keys.name());
         self.session().retry("probe for the job RPCs", probe).await
     }
+}
 
-    /// Retries a call until the server responds or the session ends.
+impl Queue {
+    /// Like [`Inner::has_job_api`], before an outcome is reported.
+    pub(super) async fn reports_on_server(&self) -> Result<bool, Error> {
+        let probe = || self.inner.session.client().has_job_api(self.name());
+        self.or_after_deadline(self.inner.has_job_api().await, probe)
+            .await
+    }
+
+    /// Keeps retrying the report of an outcome whose `result` is that the session's deadline has passed, until the worker's grace
+    /// period ends. The claim often outlives an outage, and the server fences the report if it does not.
+    pub(super) async fn or_after_deadline<T, F>(
+        &self,
+        result: Result<T, Error>,
+        request: impl Fn() -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        let (Err(Error::Lost(LossReason::DeadlinePassed)), Some(phase)) = (&result, &self.worker)
+        else {
+            return result;
+        };
+        let (mut phase, mut backoff) = (phase.clone(), Backoff::new());
+        let retries = async {
+            loop {
+                match request().await {
+                    Err(error) if is_transient(&error) => backoff.pause().await,
+                    result => return result,
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = phase.wait_for(|phase| *phase == Phase::Stopping) => result,
+            result = Box::pin(retries) => Ok(result?),
+        }
+    }
+
+    /// Retries a call until the server responds or the session ends, or [longer](Self::or_after_deadline) for an outcome.
     async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, ClientError>>,
@@ -76,9 +134,13 @@ impl Inner {
             }
             result
         };
-        match self.session().retry("job RPC", attempt).await {
+        let mut result = self.inner.session().retry("job RPC", &attempt).await;
+        if call.has_outcome {
+            result = self.or_after_deadline(result, &attempt).await;
+        }
+        match result {
             Err(error) if is_refusal(&error, Refusal::is_lease_not_found) => {
-                self.session().check_now();
+                self.inner.session().check_now();
                 Err(Error::Lost(LossReason::Revoked))
             }
             result => result,
@@ -89,7 +151,7 @@ impl Inner {
         &self,
         request: &v1::PushJobsRequest,
     ) -> Result<Option<v1::PushJobsResponse>, Error> {
-        let (call, client) = (Call::new(), self.session.client());
+        let (call, client) = (Call::new(false), self.inner.session.client());
         let result = self.send(&call, || client.push_jobs(request, &call.id));
         call.conclude(result.await)
     }
@@ -99,16 +161,19 @@ impl Inner {
         &self,
         request: &v1::FailJobRequest,
     ) -> Result<Option<Option<v1::FailJobResponse>>, Error> {
-        let (call, client) = (Call::new(), self.session.client());
-        let is_stale = |it: &Refusal| it.code == baton_client::Code::FailedPrecondition;
-        match self
-            .send(&call, || client.fail_job(request, &call.id))
-            .await
-        {
-            // An earlier attempt would have been replayed, and a late one finds the claim gone too.
-            Err(error) if is_refusal(&error, is_stale) => Ok(Some(None)),
-            result => call.conclude(result.map(Some)),
-        }
+        let (call, client) = (Call::new(true), self.inner.session.client());
+        let result = self.send(&call, || client.fail_job(request, &call.id));
+        call.conclude_fenced(result.await)
+    }
+
+    /// Returns `Some(None)` if the job was not claimed with this token.
+    pub(super) async fn return_job(
+        &self,
+        request: &v1::ReturnJobRequest,
+    ) -> Result<Option<Option<v1::ReturnJobResponse>>, Error> {
+        let (call, client) = (Call::new(true), self.inner.session.client());
+        let result = self.send(&call, || client.return_job(request, &call.id));
+        call.conclude_fenced(result.await)
     }
 
     /// Acknowledges and claims jobs. The response has every job that the call will ever claim, even after a lost response or once
@@ -120,7 +185,8 @@ impl Inner {
         request: v1::NextJobsRequest,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Option<v1::NextJobsResponse>, Error> {
-        let (call, client) = (Call::new(), self.session.client());
+        let call = Call::new(!request.acknowledge.is_empty());
+        let client = self.inner.session.client();
         let result = tokio::select! {
             biased;
             result = self.send(&call, || client.next_jobs(&request, &call.id)) => result,
@@ -135,7 +201,11 @@ impl Inner {
         if is_final || !call.is_in_doubt() {
             return unless_unimplemented(result);
         }
-        let done = Box::pin(self.abandon(request, &call.id)).await?;
+        let done = match Box::pin(self.abandon(request, &call.id)).await {
+            // The session has ended, and with it whatever a late attempt claims.
+            Err(_) if call.has_outcome && result.is_ok() => return unless_unimplemented(result),
+            done => done?,
+        };
         if !done.jobs.is_empty() || done.revision != 0 {
             return Ok(Some(done));
         }
@@ -153,8 +223,8 @@ impl Inner {
         id: &RequestId,
     ) -> Result<v1::NextJobsResponse, Error> {
         request.abandon = true;
-        let abandon = || self.session.client().next_jobs(&request, id);
-        let done = self.session().until_settled(abandon).await;
+        let abandon = || self.inner.session.client().next_jobs(&request, id);
+        let done = self.inner.session().until_settled(abandon).await;
         done.map_err(|error| unknown(&error))
     }
 }

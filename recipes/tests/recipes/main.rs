@@ -12,6 +12,7 @@ mod double_barrier;
 mod election;
 mod election_priority;
 mod failover;
+mod job_options;
 mod jobs;
 mod lock_stress;
 mod max_hold;

@@ -357,7 +357,7 @@ on_both! {
         let queue = session.queue("mail").unwrap();
         queue.push("a").await.unwrap();
         let job = queue.pop().await.unwrap();
-        proxy.always(Action::Deny, |path, message| deletes(path, message, CLAIMS));
+        proxy.always(Action::Deny, |path, message| path.ends_with("/ReturnJob") || deletes(path, message, CLAIMS));
         drop(job);
         assert_eq!(session.lost().await, LossReason::DeadlinePassed);
         server.wait_for_count(CLAIMS, 0).await;

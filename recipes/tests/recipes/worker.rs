@@ -5,12 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::{Delete, Put};
-use baton_recipes::{ActiveJob, Error, Failed, LossReason, Queue, Settled, Stop, Verdict, Worker};
+use baton_recipes::{
+    ActiveJob, Error, Failed, LossReason, Queue, QueueView, Settled, Stop, Verdict, Worker,
+};
 use tokio::sync::{Barrier, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, mail};
-use crate::support::{Server, on_both};
+use crate::server_pool::run_test;
+use crate::support::{Server, baton, on_both};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -214,9 +217,104 @@ on_both! {
         assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
     }
 
+    async fn middleware_wraps_the_handler_from_the_outside_in(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await.attempts(1);
+        let worker = ["outer", "inner"].into_iter().fold(queue.worker(), |worker, name| {
+            worker.middleware(move |_, handling| async move { handling.await.map_err(|error| format!("{name} {error}")) })
+        });
+        Running::start(worker, |_| async { Err("handler") }).next().await;
+        assert_eq!(queue.dead_jobs(None, 1).await.unwrap()[0].reason, "outer inner handler");
+    }
+
     async fn a_concurrency_of_zero_is_rejected(server: Server) {
         let worker = mail(&server).await.worker().concurrency(0);
         let error = worker.run(|_| async { Ok::<_, Error>(()) }, pending()).await.unwrap_err();
         assert_eq!(error.to_string(), "worker concurrency must be at least 1, got 0");
     }
+}
+
+#[test]
+fn a_job_that_succeeds_after_the_sessions_deadline_is_acknowledged() {
+    run_test(baton(), async |server| {
+        let (proxy, session) = server.proxied_session(Duration::from_secs(2)).await;
+        let queue = session.queue("mail").unwrap();
+        queue.push("job").await.unwrap();
+        let (mut worker, mut started) = remote_controlled(queue.worker().stop_timeout(HOUR));
+        let (job, finish) = started.recv().await.unwrap();
+        // The claim moves to a lease of its own, and outlives the session as it would outlive an outage of the cluster.
+        let extension = baton_client::v1::ExtendJobRequest {
+            queue: "mail".to_owned(),
+            id: job.id().to_string(),
+            fencing_token: job.token().revision(),
+            time_limit_ms: 3_600_000,
+        };
+        server.client.extend_job(&extension).await.unwrap();
+        proxy.cut();
+        assert_eq!(job.stopped().await, Stop::Lost(LossReason::DeadlinePassed));
+        finish.send(Ok(Verdict::Ack)).unwrap();
+        proxy.heal();
+        assert!(matches!(worker.next().await, Settled::Acked));
+    });
+}
+
+#[test]
+fn a_suspect_starts_after_the_other_jobs_and_runs_alone() {
+    run_test(baton(), async |server| {
+        let crashing = server.long_session().await;
+        let queue = with_jobs(&server, &["suspect", "running"])
+            .await
+            .attempts(2);
+        let _abandoned = crashing.queue("mail").unwrap().pop().await.unwrap();
+        let (mut worker, mut started) = remote_controlled(queue.worker().concurrency(3));
+        let (_job, finish) = started.recv().await.unwrap();
+        server.revoke(&crashing).await;
+        server
+            .wait_for_count(&format!("{ROOT}attempt/run/"), 1)
+            .await;
+        server.wait_for_count(WAIT_QUEUE, 0).await;
+        assert!(started.try_recv().is_err());
+        queue.push("later").await.unwrap();
+        finish.send(Ok(Verdict::Ack)).unwrap();
+        worker.next().await;
+        let (suspect, finish) = started.recv().await.unwrap();
+        assert_eq!(
+            (&suspect.payload()[..], server.count(CLAIMS).await),
+            (&b"suspect"[..], 1)
+        );
+        finish.send(Ok(Verdict::Ack)).unwrap();
+        assert_eq!(started.recv().await.unwrap().0.payload(), "later");
+    });
+}
+
+#[test]
+fn one_worker_serves_several_queues() {
+    run_test(baton(), async |server| {
+        let session = server.long_session().await;
+        let [first, second] = ["mail", "sms"].map(|name| session.queue(name).unwrap());
+        let (_worker, mut started) = remote_controlled(first.worker().add_queue(&second, 3));
+        for queue in [&second, &first] {
+            queue.push("job").await.unwrap();
+            let (job, finish) = started.recv().await.unwrap();
+            assert_eq!(job.queue(), queue.name());
+            finish.send(Ok(Verdict::Ack)).unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_refused_follow_up_fails_the_job() {
+    run_test(baton(), async |server| {
+        let next = QueueView::new(&server.client, "next").unwrap();
+        next.update_policy(|it| it.capacity = Some(1))
+            .await
+            .unwrap();
+        let queue = with_jobs(&server, &["job"]).await.attempts(1);
+        let mut worker = Running::start(queue.worker(), |job| async move {
+            job.then_push("next", "fits").unwrap();
+            job.then_push("next", "does not fit").unwrap();
+            Ok(Verdict::Ack)
+        });
+        assert!(matches!(worker.next().await, Settled::Failed(Failed::Dead)));
+        assert_eq!(next.counts().await.unwrap().free, 0);
+    });
 }

@@ -1,13 +1,14 @@
 //! Listing and inspecting jobs without claiming them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use baton_client::v1::{self as pb, job::Content};
+use baton_client::v1::{self as pb, job::Content, job_output};
 use baton_recipes_core::job_queue::{Dir, Keys, manage};
 use bytes::Bytes;
 
-use crate::queue::handle::now;
+use crate::queue::handle::{malformed, now};
 use crate::queue::view::job_id;
 use crate::queue::{ClaimInfo, JobId, QueueView};
 use crate::wall_clock::system_time;
@@ -27,6 +28,8 @@ pub enum JobState {
     Blocked,
     /// In the dead-letter queue.
     Dead,
+    /// Acknowledged and [retained](crate::QueuePolicy::completed_retention).
+    Completed,
 }
 
 impl JobState {
@@ -37,6 +40,7 @@ impl JobState {
         Self::Delayed,
         Self::Blocked,
         Self::Dead,
+        Self::Completed,
     ];
 
     pub(super) fn to_proto(self) -> pb::JobState {
@@ -46,6 +50,7 @@ impl JobState {
             Self::Delayed => pb::JobState::Delayed,
             Self::Blocked => pb::JobState::Blocked,
             Self::Dead => pb::JobState::Dead,
+            Self::Completed => pb::JobState::Completed,
         }
     }
 }
@@ -65,7 +70,8 @@ pub struct JobInfo {
     pub id: JobId,
     /// The job's state.
     pub state: JobState,
-    /// The payload; empty in a listing [without payloads](JobQuery::without_payloads).
+    /// The payload; empty in a listing [without payloads](JobQuery::without_payloads), and for a completed job if it exceeded
+    /// 64 KiB.
     pub payload: Bytes,
     /// When the job was pushed; `None` if its producer did not record the time.
     pub enqueued: Option<SystemTime>,
@@ -83,18 +89,87 @@ pub struct JobInfo {
     pub died: Option<SystemTime>,
     /// The claim on a claimed job.
     pub claim: Option<ClaimInfo>,
+    /// The job's [headers](crate::NewJob::header).
+    pub headers: BTreeMap<String, String>,
+    /// The job's own [maximum number of attempts](crate::NewJob::attempts).
+    pub max_attempts: Option<u32>,
+    /// For a claimed job, the time limit that the server enforces. Otherwise the job's [own](crate::NewJob::time_limit).
+    pub time_limit: Option<Duration>,
+    /// The time until the server's limit on a running attempt ends.
+    pub time_left: Option<Duration>,
+    /// Whether a claimed job runs alone, because it is suspected of crashing its workers.
+    pub is_isolated: bool,
+    /// The last progress that the worker of a claimed job has reported.
+    pub progress: Option<JobProgress>,
+    /// The last five failed attempts, oldest first.
+    pub failures: Vec<JobFailure>,
+    /// When a completed job was acknowledged.
+    pub completed: Option<SystemTime>,
+    /// The output of a completed job.
+    pub output: Option<Bytes>,
+    /// The jobs that were pushed with the acknowledgement of a completed job.
+    pub follow_ups: Vec<JobReference>,
+}
+
+/// The progress of a running job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobProgress {
+    /// From 0 to 100.
+    pub percent: u32,
+    /// Description of the current step.
+    pub message: String,
+}
+
+/// A failed or abandoned attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobFailure {
+    /// The number of the attempt, from 1.
+    pub attempt: u32,
+    /// Why the attempt failed.
+    pub error: String,
+    /// The stack trace, if the worker sent one.
+    pub stack_trace: Option<String>,
+    /// When the failure was recorded.
+    pub failed: SystemTime,
+    /// The worker's label.
+    pub worker: String,
+}
+
+/// Identifies a job of any queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobReference {
+    /// The name of the queue.
+    pub queue: String,
+    /// The job's id.
+    pub id: JobId,
 }
 
 impl JobInfo {
-    fn from_proto(keys: &Keys, info: pb::JobInfo) -> Result<Self, Error> {
+    pub(super) fn from_proto(keys: &Keys, info: pb::JobInfo) -> Result<Self, Error> {
         let mut states = JobState::ALL.iter().copied();
         let state = states.find(|state| state.to_proto() == info.state());
         let job = info.job.unwrap_or_default();
         let id = job_id(keys, &keys.key(Dir::Job, &job.id))?;
         let time = |ms: u64| (ms > 0).then(|| system_time(Duration::from_millis(ms)));
         let text = |text: String| Some(text).filter(|text| !text.is_empty());
+        let failures = info.failures.into_iter().map(|failure| JobFailure {
+            attempt: failure.attempt,
+            error: failure.error,
+            stack_trace: text(failure.stack_trace),
+            failed: system_time(Duration::from_millis(failure.failed_ms)),
+            worker: failure.worker,
+        });
+        let follow_ups =
+            info.follow_ups
+                .into_iter()
+                .filter_map(|pb::JobReference { queue, id }| {
+                    JobId::from_string(id).map(|id| JobReference { queue, id })
+                });
         Ok(Self {
-            state: state.expect("a described job has a state"),
+            state: state.ok_or_else(|| malformed("a job has an unknown state"))?,
             payload: match job.content {
                 Some(Content::Text(text)) => text.into(),
                 Some(Content::Data(data)) => data,
@@ -113,6 +188,25 @@ impl JobInfo {
                 token,
                 label: info.worker,
             }),
+            headers: job.headers,
+            max_attempts: Some(job.max_attempts).filter(|most| *most > 0),
+            time_limit: (job.time_limit_ms > 0)
+                .then(|| Duration::from_millis(job.time_limit_ms.into())),
+            time_left: info.time_left_ms.map(Duration::from_millis),
+            is_isolated: job.isolated,
+            progress: info
+                .progress
+                .map(|pb::JobProgress { percent, message }| JobProgress { percent, message }),
+            failures: failures.collect(),
+            completed: time(info.completed_ms),
+            output: info
+                .output
+                .and_then(|it| it.content)
+                .map(|content| match content {
+                    job_output::Content::Text(text) => text.into(),
+                    job_output::Content::Data(data) => data,
+                }),
+            follow_ups: follow_ups.collect(),
             id,
         })
     }
@@ -144,7 +238,14 @@ impl JobQuery {
         self
     }
 
-    /// Omits the payloads.
+    /// Selects only the jobs whose last error contains `text`, ignoring case. A page examines at most 10,000 jobs, so it can be
+    /// empty and still have a [cursor](JobPage::next).
+    pub fn error(mut self, text: impl Into<String>) -> Self {
+        self.0.error = text.into();
+        self
+    }
+
+    /// Omits the payloads, outputs and stack traces.
     pub fn without_payloads(mut self) -> Self {
         self.0.without_content = true;
         self
@@ -176,7 +277,8 @@ impl QueueView {
         })
     }
 
-    /// Returns a job in any state, or `None` if it was acknowledged, cancelled or never pushed.
+    /// Returns a job in any state, or `None` if it was cancelled or never pushed, or was acknowledged and is not
+    /// [retained](crate::QueuePolicy::completed_retention).
     ///
     /// # Errors
     /// A read failed.

@@ -5,8 +5,10 @@ mod jobs;
 mod policy;
 mod remote;
 mod status;
+mod wait;
 
 pub use change::BulkChange;
-pub use jobs::{JobInfo, JobPage, JobQuery, JobState};
+pub use jobs::{JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobState};
 pub use policy::QueuePolicy;
 pub use status::QueueStatus;
+pub use wait::WaitError;

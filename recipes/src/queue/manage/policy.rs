@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_recipes_core::job_queue::{Policy, manage};
 
 use crate::Error;
-use crate::queue::QueueView;
+use crate::queue::{QueueView, capability};
 use crate::wall_clock::millis;
 
 /// Settings that are stored with a queue and apply to all of its producers and workers. `None` selects the default.
@@ -32,6 +32,13 @@ pub struct QueuePolicy {
     pub dead_retention: Option<Duration>,
     /// Maximum number of jobs that all workers together have claimed. Unlimited by default.
     pub concurrency: Option<u32>,
+    /// How long an acknowledged job and its output are kept. Not at all by default. This setting and the following ones need the
+    /// capability `job-options`.
+    pub completed_retention: Option<Duration>,
+    /// Maximum number of claims per `rate_period`, by all workers together. Unlimited by default.
+    pub rate_limit: Option<u32>,
+    /// Period of `rate_limit`, at most 365 days. One second by default.
+    pub rate_period: Option<Duration>,
 }
 
 impl QueuePolicy {
@@ -47,6 +54,9 @@ impl QueuePolicy {
             capacity: policy.capacity,
             dead_retention: policy.dead_retention_ms.map(Duration::from_millis),
             concurrency: policy.concurrency,
+            completed_retention: policy.completed_retention_ms.map(Duration::from_millis),
+            rate_limit: policy.rate_limit,
+            rate_period: policy.rate_period_ms.map(Duration::from_millis),
         }
     }
 
@@ -67,7 +77,9 @@ impl QueuePolicy {
             capacity: self.capacity,
             dead_retention_ms: self.dead_retention.map(millis),
             concurrency: self.concurrency,
-            ..Policy::default()
+            completed_retention_ms: self.completed_retention.map(millis),
+            rate_limit: self.rate_limit,
+            rate_period_ms: self.rate_period.map(millis),
         };
         policy
             .validate()
@@ -90,7 +102,8 @@ impl QueueView {
     /// the meantime. The policy also applies to jobs that are already queued.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if a setting is out of range, or a request failed.
+    /// [`Error::Invalid`] if a setting is out of range. [`Error::Client`] if a request failed, or the cluster lacks the
+    /// capability that a setting needs.
     pub async fn update_policy(
         &self,
         mut change: impl FnMut(&mut QueuePolicy),
@@ -100,6 +113,13 @@ impl QueueView {
             let mut policy = QueuePolicy::from_stored(stored);
             change(&mut policy);
             let policy = policy.to_stored()?;
+            if policy != policy.without_job_options() {
+                capability::require(
+                    &self.client,
+                    "a retention of completed jobs or a rate limit",
+                )
+                .await?;
+            }
             let txn = manage::set_policy(&self.keys, stored, policy, revision);
             if self.write(txn).await?.succeeded {
                 return Ok(QueuePolicy::from_stored(policy));

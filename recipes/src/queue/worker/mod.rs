@@ -1,0 +1,362 @@
+//! The worker: runs a handler for each job, several at a time, and shuts down gracefully.
+
+mod handler;
+mod isolation;
+mod outcome;
+mod signals;
+mod sources;
+mod task;
+
+use std::fmt::{self, Display};
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+pub use self::handler::{ActiveJob, Handling, Settled, Stop, Verdict};
+use self::isolation::Isolation;
+use self::sources::Sources;
+use self::task::Tasks;
+use super::ack_coalescing::AckCoalescer;
+use super::handle::Queue;
+use super::job::Job;
+use crate::retry::is_outage;
+use crate::session::Enclosing;
+use crate::{Error, LossReason};
+
+type Observer = Arc<dyn Fn(&Job, &Settled) + Send + Sync>;
+type Handler = Arc<dyn Fn(ActiveJob) -> Handling + Send + Sync>;
+type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
+
+/// A long-running worker, created by [`Queue::worker`].
+///
+/// ```no_run
+/// # async fn example(queue: baton_recipes::Queue) -> Result<(), baton_recipes::Error> {
+/// let handler = |job: baton_recipes::ActiveJob| async move {
+///     println!("{}", std::str::from_utf8(job.payload())?);
+///     Ok::<_, std::str::Utf8Error>(())
+/// };
+/// queue.worker().concurrency(8).run_until_signal(handler).await
+/// # }
+/// ```
+///
+/// A job whose workers have died twice, or once before its last attempt, is suspected of crashing them. If the cluster has the
+/// capability `job-options`, the worker finishes its other jobs and then runs the suspect alone.
+///
+/// Handlers share the runtime with the task that renews the session. Move blocking or CPU-bound work to
+/// [`spawn_blocking`](tokio::task::spawn_blocking).
+#[derive(Clone)]
+#[must_use = "a worker does nothing until it is run"]
+pub struct Worker {
+    queue: Queue,
+    weight: u32,
+    /// The further queues, with their weights.
+    others: Vec<(Queue, u32)>,
+    concurrency: usize,
+    grace: Duration,
+    stop_timeout: Duration,
+    observer: Option<Observer>,
+    middleware: Vec<Middleware>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Running,
+    /// The grace period: handlers continue, but no job is claimed.
+    Draining,
+    Stopping,
+}
+
+/// Stops the handlers when it is dropped.
+struct Control(watch::Sender<Phase>);
+
+impl Drop for Control {
+    fn drop(&mut self) {
+        self.0.send_replace(Phase::Stopping);
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Worker")
+            .field("queue", &self.queue)
+            .field("concurrency", &self.concurrency)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Queue {
+    /// Returns a worker that claims jobs with this handle's session and settings.
+    pub fn worker(&self) -> Worker {
+        Worker {
+            queue: self.clone(),
+            weight: 1,
+            others: Vec::new(),
+            concurrency: 1,
+            grace: Duration::from_secs(25),
+            stop_timeout: Duration::from_secs(2),
+            observer: None,
+            middleware: Vec::new(),
+        }
+    }
+}
+
+impl Worker {
+    /// Sets how many handlers run at a time, each in its own task. The default is 1.
+    pub fn concurrency(mut self, handlers: usize) -> Self {
+        self.concurrency = handlers;
+        self
+    }
+
+    /// Also works on `queue`, which must belong to the same session. Up to 4096 queues share the worker's concurrency, its handler
+    /// and one poll. The handler tells them apart with [`Job::queue`].
+    ///
+    /// Among the queues that have jobs, each is selected with a probability in proportion to its weight, so none starves. This
+    /// needs the capability `job-options`.
+    pub fn add_queue(mut self, queue: &Queue, weight: u32) -> Self {
+        self.others.push((queue.clone(), weight));
+        self
+    }
+
+    /// Sets the weight of the first queue, relative to those of [`add_queue`](Self::add_queue). The default is 1.
+    pub fn weight(mut self, weight: u32) -> Self {
+        self.weight = weight;
+        self
+    }
+
+    /// Wraps the handler, for example in a tracing span. Middleware that is added first is outermost.
+    ///
+    /// ```
+    /// # fn example(worker: baton_recipes::Worker) -> baton_recipes::Worker {
+    /// worker.middleware(|job, handling| async move {
+    ///     let result = handling.await;
+    ///     println!("trace {:?}: {result:?}", job.headers().get("traceparent"));
+    ///     result
+    /// })
+    /// # }
+    /// ```
+    pub fn middleware<F>(
+        mut self,
+        middleware: impl Fn(ActiveJob, Handling) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<Verdict, String>> + Send + 'static,
+    {
+        let boxed = move |job, handling| Handling(Box::pin(middleware(job, handling)));
+        self.middleware.push(Arc::new(boxed));
+        self
+    }
+
+    /// Sets how long running handlers may continue after a shutdown has begun. The default is 25 s.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.grace = grace;
+        self
+    }
+
+    /// Sets how long a handler may continue once it has been [told to stop](ActiveJob::stopped). Its future is then dropped. The
+    /// default is 2 s.
+    pub fn stop_timeout(mut self, limit: Duration) -> Self {
+        self.stop_timeout = limit;
+        self
+    }
+
+    /// Calls `observer` with the outcome of each job, for logs and metrics.
+    pub fn on_settled(mut self, observer: impl Fn(&Job, &Settled) + Send + Sync + 'static) -> Self {
+        self.observer = Some(Arc::new(observer));
+        self
+    }
+
+    /// Runs `handler` for each job until `shutdown` resolves. `Ok(())` acknowledges the job, and an error or a panic
+    /// [fails](Job::fail) it. For other outcomes, return a [`Verdict`].
+    ///
+    /// On shutdown, the worker stops claiming and waits for its handlers. After the [grace period](Self::grace), it
+    /// [stops](ActiveJob::stopped) the remaining ones. Unless such a handler still succeeds, its job is released, which does not
+    /// count as an attempt. A job is never released while its handler runs.
+    ///
+    /// [Closing](crate::Session::close) the session also begins a shutdown. Dropping the future shuts down in the background,
+    /// without a grace period.
+    ///
+    /// The worker ends with its session. To outlive any outage, run it in [`SessionManager::run`](crate::SessionManager::run). If
+    /// the session's deadline passes in an outage, the worker first acknowledges the jobs that have succeeded and releases the
+    /// others. It waits for that until the cluster responds, or until the grace period of a shutdown ends.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the concurrency or a weight is 0, or a queue is repeated or has another session. Otherwise
+    /// the same as [`Queue::pop`], after a shutdown.
+    pub async fn run<H, F, T, E>(
+        self,
+        handler: H,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), Error>
+    where
+        H: Fn(ActiveJob) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+        T: Into<Verdict>,
+        E: Display,
+    {
+        self.run_with_cutoff(handler, shutdown, pending()).await
+    }
+
+    /// Like [`run`](Self::run), but shuts down on SIGTERM or SIGINT (Ctrl-C or Ctrl-Break on Windows). A second signal ends the
+    /// grace period.
+    ///
+    /// The signal handlers stay installed for the rest of the process, so the signals no longer terminate it. After the first
+    /// signal, every further call returns at once.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if the signal handlers cannot be installed. Otherwise the same as [`run`](Self::run).
+    pub async fn run_until_signal<H, F, T, E>(self, handler: H) -> Result<(), Error>
+    where
+        H: Fn(ActiveJob) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+        T: Into<Verdict>,
+        E: Display,
+    {
+        let signals = signals::count().map_err(|error| {
+            Error::Config(format!("cannot install the signal handlers: {error}"))
+        })?;
+        let received = |wanted: u8| {
+            let mut signals = signals.clone();
+            async move { drop(signals.wait_for(|count| *count >= wanted).await) }
+        };
+        match self
+            .run_with_cutoff(handler, received(1), received(2))
+            .await
+        {
+            // A `SessionManager` would run the worker again.
+            Err(error) if is_outage(&error) && *signals.borrow() > 0 => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Like [`run`](Self::run), but ends the grace period early when `cutoff` resolves.
+    ///
+    /// # Errors
+    /// The same as [`run`](Self::run).
+    pub async fn run_with_cutoff<H, F, T, E>(
+        self,
+        handler: H,
+        shutdown: impl Future<Output = ()>,
+        cutoff: impl Future<Output = ()>,
+    ) -> Result<(), Error>
+    where
+        H: Fn(ActiveJob) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+        T: Into<Verdict>,
+        E: Display,
+    {
+        let handler = Arc::new(move |job| {
+            let verdict =
+                |result: Result<T, E>| result.map(Into::into).map_err(|error| format!("{error:#}"));
+            Handling(Box::pin(handler(job).map(verdict)))
+        });
+        let control = Control(watch::Sender::new(Phase::Running));
+        let tasks = Arc::new(self.into_tasks(handler, control.0.subscribe())?);
+        supervise(tasks, control, shutdown, cutoff).await
+    }
+
+    fn into_tasks(
+        mut self,
+        handler: Handler,
+        phase: watch::Receiver<Phase>,
+    ) -> Result<Tasks, Error> {
+        if self.concurrency == 0 {
+            return Err(Error::Invalid(
+                "worker concurrency must be at least 1, got 0".to_owned(),
+            ));
+        }
+        let enclosing = Enclosing::current();
+        enclosing.check()?;
+        let mut queues = vec![(self.queue.clone(), self.weight)];
+        queues.append(&mut self.others);
+        for (queue, _) in &mut queues {
+            queue.worker = Some(phase.clone());
+        }
+        Ok(Tasks {
+            handler: self.middleware.drain(..).rfold(handler, wrap),
+            sources: Sources::new(queues, self.concurrency)?,
+            isolation: Isolation::new(self.concurrency),
+            acks: AckCoalescer::default(),
+            phase,
+            enclosing,
+            worker: self,
+        })
+    }
+}
+
+fn wrap(handler: Handler, middleware: Middleware) -> Handler {
+    Arc::new(move |job| {
+        let (handler, inner) = (handler.clone(), job.clone());
+        middleware(job, Handling(Box::pin(async move { handler(inner).await })))
+    })
+}
+
+/// Runs the tasks until the shutdown or the first error, and then waits for all of them.
+async fn supervise(
+    shared: Arc<Tasks>,
+    control: Control,
+    shutdown: impl Future<Output = ()>,
+    cutoff: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    let (worker, enclosing) = (&shared.worker, &shared.enclosing);
+    let session = worker.queue.inner.session();
+    let spawn = |slot| {
+        let shared = shared.clone();
+        tokio::spawn(async move { shared.work(slot).await }).map(joined)
+    };
+    let mut tasks: FuturesUnordered<_> = (0..worker.concurrency).map(spawn).collect();
+    let mut requested = pin!(async {
+        tokio::select! {
+            biased;
+            () = shutdown => Ok(()),
+            error = session.interrupted(enclosing, true) => Err(error),
+        }
+    });
+    let (mut result, is_requested) = tokio::select! {
+        biased;
+        result = &mut requested => (result, true),
+        Some(failed) = tasks.next() => (failed, false),
+    };
+    control.0.send_replace(Phase::Draining);
+    let grace = async {
+        // The handlers have stopped with the session. Only their outcomes are left, which wait for the end of the outage.
+        if !is_requested && session.loss() == Some(LossReason::DeadlinePassed) {
+            let _ = requested.await;
+        }
+        tokio::select! {
+            biased;
+            () = cutoff => {}
+            () = sleep(worker.grace) => {}
+        }
+        drop(control);
+        pending::<()>().await;
+    };
+    let drained = async {
+        while let Some(ended) = tasks.next().await {
+            if result.is_ok() {
+                result = ended;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = drained => {}
+        () = grace => {}
+    }
+    session.cleaned_up().await;
+    result.and(enclosing.check())
+}
+
+/// Propagates a panic of the observer.
+fn joined(task: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(), Error> {
+    task.unwrap_or_else(|error| match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(_) => Err(Error::Lost(LossReason::Closed)),
+    })
+}

@@ -1,0 +1,159 @@
+//! The tasks of a running worker. Each claims a job, runs the handler and reports the outcome, until the shutdown.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::handler::{ActiveJob, Settled, Verdict};
+use super::isolation::{Isolation, Slot, overdue};
+use super::outcome::settle;
+use super::sources::Sources;
+use super::{Handler, Phase, Worker};
+use crate::Error;
+use crate::queue::Job;
+use crate::queue::ack_coalescing::AckCoalescer;
+use crate::queue::monitor::WATCH_AFTER;
+use crate::session::{Enclosing, Work};
+use crate::task::{Task, panic_message};
+
+/// How long closing the session waits beyond a worker's grace period, so that the worker can release its jobs.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
+
+/// The state that a worker's tasks share.
+pub(super) struct Tasks {
+    pub worker: Worker,
+    pub handler: Handler,
+    pub sources: Sources,
+    pub isolation: Isolation,
+    pub acks: AckCoalescer,
+    pub phase: watch::Receiver<Phase>,
+    pub enclosing: Enclosing,
+}
+
+impl Tasks {
+    /// Runs one handler at a time until the shutdown.
+    pub(super) async fn work(&self, slot: usize) -> Result<(), Error> {
+        let queue = &self.worker.queue;
+        let work = Work {
+            name: queue.name().into(),
+            token: None,
+            grace: self.worker.grace.saturating_add(RELEASE_TIME),
+        };
+        let _running = queue.inner.session().shutdown.register(work, false)?;
+        let mut next = None;
+        loop {
+            let job = match next.take() {
+                Some(job) => job,
+                None => tokio::select! {
+                    biased;
+                    () = self.draining() => return Ok(()),
+                    job = self.isolation.claim(slot, || self.sources.pop()) => job?,
+                },
+            };
+            let job = ActiveJob {
+                job: Arc::new(job),
+                phase: self.phase.clone(),
+                enclosing: self.enclosing.clone(),
+            };
+            if job.phase() != Phase::Running {
+                return job.report_release().await;
+            }
+            if let Some(reason) = queue.inner.session().loss() {
+                job.report_release().await?;
+                return Err(Error::Lost(reason));
+            }
+            if job.claim.is_isolated {
+                Box::pin(self.run_alone(slot, &job)).await?;
+            } else {
+                self.isolation.set(slot, Slot::Running(job.job.clone()));
+                next = self.run(&job).await;
+                self.isolation.set(slot, Slot::Claiming);
+            }
+        }
+    }
+
+    async fn draining(&self) {
+        let mut phase = self.phase.clone();
+        let _ = phase.wait_for(|phase| *phase != Phase::Running).await;
+    }
+
+    /// Runs a suspect once the worker's other jobs have ended.
+    async fn run_alone(&self, slot: usize, job: &ActiveJob) -> Result<(), Error> {
+        let alone = async {
+            let suspect = self.isolation.enter(slot).await;
+            // The cancelled claims release their jobs in the background.
+            job.claim.queue.inner.session().cleaned_up().await;
+            suspect
+        };
+        let suspect = tokio::select! {
+            biased;
+            () = self.draining() => return job.report_release().await,
+            suspect = alone => suspect,
+        };
+        if !job.claim.start().await? {
+            job.settle();
+            return Ok(());
+        }
+        tracing::info!(queue = job.queue(), job = %job.id(), "the job is suspected of crashing its workers, and runs alone");
+        job.start_time_limit();
+        // A handler that blocks its thread beyond the time limit must not stop the whole worker.
+        let overdue = overdue(job);
+        let _alone = Task::spawn(async move {
+            overdue.await;
+            drop(suspect);
+        });
+        tokio::task::yield_now().await;
+        self.run(job).await;
+        Ok(())
+    }
+
+    /// Runs the handler and reports the outcome. Returns the next job, if the same commit has claimed one.
+    async fn run(&self, job: &ActiveJob) -> Option<Job> {
+        let enclosing = self.enclosing.clone();
+        let verdict = enclosing
+            .enclose(job.job.clone(), None, self.handle(job))
+            .await;
+        let may_claim = job.phase() == Phase::Running
+            && self.sources.has_one_queue()
+            && !(job.claim.is_isolated || self.isolation.has_suspect());
+        let (settled, next) = settle(job, verdict, may_claim.then_some(&self.acks)).await;
+        match &settled {
+            Settled::Error(error) => {
+                tracing::warn!(queue = job.queue(), job = %job.id(), "cannot report the job's outcome: {error}")
+            }
+            Settled::Lost(reason) => {
+                tracing::info!(queue = job.queue(), job = %job.id(), "the job is no longer claimed: {reason}")
+            }
+            _ => {}
+        }
+        if let Some(observer) = &self.worker.observer {
+            observer(job, &settled);
+        }
+        next
+    }
+
+    async fn handle(&self, job: &ActiveJob) -> Verdict {
+        let handled = AssertUnwindSafe(async { (self.handler)(job.clone()).await }).catch_unwind();
+        let overdue = async {
+            // A short job then needs no monitor.
+            sleep(WATCH_AFTER).await;
+            job.stopped().await;
+            sleep(self.worker.stop_timeout).await;
+        };
+        tokio::select! {
+            biased;
+            handled = handled => match handled {
+                Ok(Ok(verdict)) => verdict,
+                // The error most likely says that the handler was interrupted.
+                Ok(Err(_)) if job.phase() == Phase::Stopping => Verdict::Release,
+                Ok(Err(reason)) => Verdict::Fail(reason),
+                Err(panic) => Verdict::Fail(format!("the handler panicked: {}", panic_message(&*panic))),
+            },
+            () = overdue => Verdict::Release,
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! The job features that need the capability `job-options`.
+
+use std::time::Duration;
+
+use baton_client::{Delete, Refusal, v1};
+use baton_recipes::{
+    Error, Failed, Job, JobQuery, JobState, LossReason, NewJob, OnDuplicate, Queue, WaitError,
+};
+use baton_test_cluster::grpc_proxy::Action;
+
+use crate::queue_support::{JOBS, ROOT, mail};
+use crate::server_pool::run_test;
+use crate::support::{Server, baton};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+async fn retaining(server: &Server) -> Queue {
+    let queue = mail(server).await;
+    let view = queue.view();
+    view.update_policy(|it| it.completed_retention = Some(HOUR))
+        .await
+        .unwrap();
+    queue
+}
+
+async fn claimed(queue: &Queue, job: impl Into<NewJob>) -> Job {
+    queue.push(job).await.unwrap();
+    queue.pop().await.unwrap()
+}
+
+async fn extend(server: &Server, job: &Job, time_limit_ms: u32) {
+    let request = v1::ExtendJobRequest {
+        queue: job.queue().to_owned(),
+        id: job.id().to_string(),
+        fencing_token: job.token().revision(),
+        time_limit_ms,
+    };
+    server.client.extend_job(&request).await.unwrap();
+}
+
+#[test]
+fn wait_tells_an_output_from_a_dead_a_running_and_a_missing_job() {
+    run_test(baton(), async |server| {
+        let queue = retaining(&server).await;
+        let (done, dead) = (claimed(&queue, "a").await, claimed(&queue, "b").await);
+        let (done_id, dead_id) = (done.id().clone(), dead.id().clone());
+        let running = queue.wait(&done_id, Duration::ZERO).await;
+        assert!(matches!(running, Err(WaitError::TimedOut(..))));
+        done.set_output("42").unwrap();
+        let (output, _) = tokio::join!(queue.wait(&done_id, HOUR), done.ack());
+        assert_eq!(output.unwrap(), "42");
+        dead.bury("nonsense").await.unwrap();
+        assert!(matches!(
+            queue.wait(&dead_id, HOUR).await,
+            Err(WaitError::Dead(_))
+        ));
+        queue.view().discard_all().await.unwrap();
+        assert!(matches!(
+            queue.wait(&dead_id, HOUR).await,
+            Err(WaitError::NotFound(_))
+        ));
+    });
+}
+
+#[test]
+fn a_follow_up_passes_the_middleware_and_inherits_the_trace() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server)
+            .await
+            .on_push(|queue, job| job.header("to", queue));
+        let job = claimed(
+            &queue,
+            NewJob::new("a")
+                .header("traceparent", "t")
+                .header("own", "1"),
+        )
+        .await;
+        job.then_push("next", "b").unwrap();
+        job.ack().await.unwrap();
+        let next = server.session().await.queue("next").unwrap();
+        let next = next.pop().await.unwrap();
+        let headers: Vec<_> = next
+            .headers()
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        assert_eq!(headers, ["to=next", "traceparent=t"]);
+    });
+}
+
+#[test]
+fn follow_ups_are_not_dropped_by_an_acknowledgement_that_needs_a_plain_transaction() {
+    run_test(baton(), async |server| {
+        let job = claimed(&mail(&server).await, "a").await;
+        job.then_push("next", "b").unwrap();
+        let acked = job.ack_with([Delete::key("key")]).await;
+        assert!(matches!(acked, Err(Error::Invalid(_))), "{acked:?}");
+        assert_eq!(server.count(JOBS).await, 1);
+    });
+}
+
+#[test]
+fn a_push_can_replace_a_waiting_job() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        let job = |payload| {
+            NewJob::new(payload)
+                .key("k")
+                .on_duplicate(OnDuplicate::Replace)
+        };
+        queue.push(job("old")).await.unwrap();
+        assert_eq!(claimed(&queue, job("new")).await.payload(), "new");
+    });
+}
+
+#[test]
+fn a_job_overrides_the_attempts_of_its_worker_and_a_postponement_uses_none() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server)
+            .await
+            .attempts(1)
+            .backoff(Duration::ZERO, Duration::ZERO);
+        let job = claimed(&queue, NewJob::new("a").attempts(2)).await;
+        job.postpone(Duration::from_millis(1)).await.unwrap();
+        let failed = queue.pop().await.unwrap().fail("first").await.unwrap();
+        assert_ne!(failed, Failed::Dead);
+        assert_eq!(
+            queue.pop().await.unwrap().fail("second").await.unwrap(),
+            Failed::Dead
+        );
+    });
+}
+
+#[test]
+fn a_dead_job_is_found_by_its_error_and_has_its_stack_trace() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        for reason in ["Timeout", "other"] {
+            let job = claimed(&queue, "a").await;
+            job.set_stack_trace("at main");
+            job.bury(reason).await.unwrap();
+        }
+        let query = JobQuery::new(JobState::Dead).error("timeout");
+        let jobs = queue.view().jobs(query).await.unwrap().jobs;
+        let traces: Vec<_> = jobs
+            .iter()
+            .map(|job| job.failures[0].stack_trace.as_deref())
+            .collect();
+        assert_eq!(traces, [Some("at main")]);
+    });
+}
+
+#[test]
+fn the_progress_of_a_running_job_is_visible() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        let job = claimed(&queue, "a").await;
+        job.report_progress(40, "resizing");
+        server
+            .wait_for_count(&format!("{ROOT}attempt/run/"), 1)
+            .await;
+        let info = queue.view().job(job.id()).await.unwrap().unwrap();
+        assert_eq!(info.progress.unwrap().percent, 40);
+    });
+}
+
+#[test]
+fn a_worker_adopts_the_time_limit_that_an_operator_sets() {
+    run_test(baton(), async |server| {
+        let job = claimed(&mail(&server).await, NewJob::new("a").time_limit(HOUR)).await;
+        tokio::join!(biased; job.time_left_changed(), extend(&server, &job, 7_200_000));
+        assert!(job.time_left() > Some(HOUR));
+    });
+}
+
+#[test]
+fn a_job_is_lost_at_its_own_time_limit() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await.time_limit(HOUR);
+        let job = claimed(
+            &queue,
+            NewJob::new("a").time_limit(Duration::from_millis(50)),
+        )
+        .await;
+        assert_eq!(job.lost().await, LossReason::TimeLimit);
+    });
+}
+
+#[test]
+fn a_heartbeat_extends_the_time_limit_on_the_server() {
+    run_test(baton(), async |server| {
+        let (proxy, session) = server.proxied_session(HOUR).await;
+        let (extended, mut is_extended) = tokio::sync::watch::channel(false);
+        proxy.rule(move |path, _| {
+            extended.send_if_modified(|it| {
+                path.ends_with("/ExtendJob") && !std::mem::replace(it, true)
+            });
+            Action::Pass
+        });
+        let queue = session
+            .queue("mail")
+            .unwrap()
+            .time_limit(Duration::from_secs(2));
+        let job = claimed(&queue, "a").await;
+        job.heartbeat().unwrap();
+        is_extended.wait_for(|it| *it).await.unwrap();
+    });
+}
+
+#[test]
+fn a_policy_update_keeps_the_rate_limit() {
+    run_test(baton(), async |server| {
+        let view = mail(&server).await.view();
+        view.update_policy(|it| it.rate_limit = Some(5))
+            .await
+            .unwrap();
+        view.update_policy(|it| it.attempts = Some(3))
+            .await
+            .unwrap();
+        assert_eq!(view.policy().await.unwrap().rate_limit, Some(5));
+    });
+}
+
+#[test]
+fn without_the_capability_each_feature_is_refused() {
+    run_test(baton(), async |server| {
+        let (proxy, session) = server.proxied_session(HOUR).await;
+        proxy.always(Action::Unimplemented, |path, _| {
+            path.starts_with("/baton.v1.")
+        });
+        let (queue, view) = (
+            session.queue("mail").unwrap(),
+            session.queue("mail").unwrap().view(),
+        );
+        let job = claimed(&queue, "a").await;
+        let results = [
+            queue
+                .push(NewJob::new("b").header("a", "b"))
+                .await
+                .map(drop),
+            view.update_policy(|it| it.rate_limit = Some(5))
+                .await
+                .map(drop),
+            job.set_output("42"),
+            job.then_push("next", "b"),
+            job.postpone(HOUR).await,
+        ];
+        for result in results {
+            let is_refused = matches!(&result, Err(Error::Client(it)) if it.refusal().is_some_and(Refusal::is_unimplemented));
+            assert!(is_refused, "{result:?}");
+        }
+    });
+}
