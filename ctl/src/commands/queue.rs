@@ -1,9 +1,12 @@
 //! `batonctl queue`: pushes, runs and inspects jobs through the Rust library's job queue.
 
+mod capture;
 mod command;
 mod manage;
 mod pop;
+mod progress;
 mod push;
+mod wait;
 mod work;
 
 use baton_recipes::{DeadJob, JobId, Queue as Jobs, QueueCounts, QueueView};
@@ -11,7 +14,7 @@ use clap::{Args, Subcommand};
 
 use super::session::with_session;
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Failure, Result};
 use crate::output::{self, Column, json_line, table_or_columns};
 
 /// Push and process jobs in a queue with at-least-once delivery
@@ -20,6 +23,7 @@ use crate::output::{self, Column, json_line, table_or_columns};
 Examples:
   batonctl queue push mails '{\"to\": \"alice\"}'
   batonctl queue push mails --priority 10 < urgent.json
+  batonctl queue push reports march --wait               # print the job's output
   batonctl queue pop mails                               # print a job and acknowledge it
   batonctl queue pop mails -- ./send-mail                # acknowledge if the command succeeds
   batonctl queue pop mails --attempts 5 -- ./send-mail   # dead-letter after five failures
@@ -32,6 +36,8 @@ pub enum Queue {
     Push(push::Push),
     Pop(pop::Pop),
     Work(work::Work),
+    Wait(wait::Wait),
+    Progress(progress::Progress),
     /// List all queues, or show one queue's job counts and which worker has claimed which job
     List {
         /// Queue name
@@ -76,6 +82,8 @@ impl Queue {
             Self::Push(push) => push.run(context).await,
             Self::Pop(pop) => pop.run(context).await,
             Self::Work(work) => work.run(context).await,
+            Self::Progress(progress) => progress.run(context).await,
+            Self::Wait(wait) => wait.run(context).await,
             Self::List { name: Some(name) } => list(context, &name).await,
             Self::List { name: None } => manage::list_queues(context).await,
             Self::Manage(manage) => manage.run(context).await,
@@ -95,6 +103,16 @@ impl Queue {
                 output::print(format!("{count} jobs are gone\n"))
             }
         }
+    }
+}
+
+/// Fails unless the cluster has the capability that `feature` needs.
+async fn require_job_options(context: &Context, feature: &str) -> Result<()> {
+    match context.client.has_job_options().await? {
+        true => Ok(()),
+        false => Err(Failure::error(format!(
+            "{feature} needs the capability \"job-options\": the server is etcd, or a member runs an older release of Baton"
+        ))),
     }
 }
 
@@ -175,6 +193,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
                 json.field("delayed").plain(counts.delayed);
                 json.field("behind").plain(counts.behind);
                 json.field("dead").plain(counts.dead);
+                json.number("completed", counts.completed.into());
                 if status.paused {
                     json.field("paused").plain(true);
                 }
@@ -198,6 +217,9 @@ async fn list(context: &Context, name: &str) -> Result<()> {
             output::print(format!(
                 "{delayed} delayed, {behind} behind others of their group; {dead} dead\n"
             ))?;
+        }
+        if counts.completed > 0 {
+            output::print(format!("{} completed\n", counts.completed))?;
         }
         if status.paused {
             output::print("the queue is paused\n")?;

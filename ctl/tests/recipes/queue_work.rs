@@ -107,3 +107,53 @@ async fn a_missing_program_is_refused_before_any_job_is_claimed() {
     assert!(output.err.contains("not found"), "{output}");
     assert_eq!(server.ok(PRINT_ATTEMPT).await.out, "1\n");
 }
+
+#[tokio::test]
+async fn a_producer_gets_the_output_of_a_command_that_sees_its_trace() {
+    let server = Server::start().await;
+    server.ok("queue policy q --completed-retention=1h").await;
+    let line = "queue work other q --weight=q=3 --save-output";
+    let _worker = Background::with_script(
+        &server.address,
+        line,
+        "echo $(cat) $TRACEPARENT $BATON_JOB_HEADERS",
+    );
+    let output = server
+        .ok("queue push q a --header=traceparent=t --wait")
+        .await;
+    assert_eq!(output.out, "a t {\"traceparent\":\"t\"}\n");
+}
+
+#[tokio::test]
+async fn a_push_that_could_never_get_its_output_is_refused() {
+    let server = Server::start().await;
+    let output = server.ctl("queue push q a --wait").await;
+    assert!(output.err.contains("--completed-retention"), "{output}");
+    assert_eq!(server.ctl("queue pop q --try").await.code, Some(75));
+}
+
+#[tokio::test]
+async fn a_postponed_job_keeps_its_attempt() {
+    let server = with_jobs(&["a"]).await;
+    let line = "queue work q --attempts=1 --postpone=1ms";
+    let mut worker =
+        Background::with_script(&server.address, line, "echo $BATON_JOB_ATTEMPT; exit 75");
+    assert_eq!([worker.line().await, worker.line().await], ["1", "1"]);
+}
+
+#[tokio::test]
+async fn a_job_shows_its_progress_and_failures() {
+    let server = with_jobs(&["a"]).await;
+    server.ctl("queue pop q --retry-in=0 -- false").await;
+    let script =
+        "$BATONCTL queue progress 40 resizing && $BATONCTL queue job q $BATON_JOB_ID -w json";
+    let json = Background::with_script(&server.address, "queue pop q", script)
+        .line()
+        .await;
+    let job: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(job["progress"]["percent"], 40, "{json}");
+    assert_eq!(
+        job["failures"][0]["error"], "the command ended with exit code 1",
+        "{json}"
+    );
+}

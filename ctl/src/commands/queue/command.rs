@@ -84,6 +84,7 @@ impl JobCommand {
     pub async fn run(
         &self,
         job: &Job,
+        stdout: Option<OwnedFd>,
         signals: &mut Signals,
         stop: BoxFuture<'_, ()>,
     ) -> Result<Exit> {
@@ -92,18 +93,13 @@ impl JobCommand {
             .report(format_args!("claimed job {id} with token {}", job.token()));
         let task = Task {
             command: &self.words,
-            environment: vec![
-                ("BATON_JOB_ID", id.to_string()),
-                ("BATON_JOB_ATTEMPT", job.attempt().to_string()),
-                ("BATON_LOCK_KEY", job.fence().key.clone()),
-                ("BATON_FENCING_TOKEN", job.token().to_string()),
-            ],
+            environment: environment(job),
             grace: self.kill_after,
             time_limit: job.time_left().map(|left| self.time_limit(left)),
             foreground: self.foreground,
             leave: self.leave,
             stdin: Some(piped(job.payload().clone())?),
-            stdout: None,
+            stdout,
             what: format!("job {id}"),
             kind: HoldKind::Job,
             requested: stop,
@@ -120,6 +116,35 @@ impl JobCommand {
             grace: self.kill_after.min(max),
         }
     }
+}
+
+fn environment(job: &Job) -> Vec<(&'static str, String)> {
+    let headers = job.headers();
+    let enqueued = job.enqueued().map(humantime::format_rfc3339_seconds);
+    let mut environment = vec![
+        ("BATON_JOB_ID", job.id().to_string()),
+        ("BATON_JOB_QUEUE", job.queue().to_owned()),
+        ("BATON_JOB_ATTEMPT", job.attempt().to_string()),
+        (
+            "BATON_JOB_ENQUEUED",
+            enqueued.map(|it| it.to_string()).unwrap_or_default(),
+        ),
+        (
+            "BATON_JOB_HEADERS",
+            serde_json::to_string(headers).unwrap_or_default(),
+        ),
+        ("BATON_LOCK_KEY", job.fence().key.clone()),
+        ("BATON_FENCING_TOKEN", job.token().to_string()),
+    ];
+    // A NUL in a variable would keep the command from starting.
+    let header = |name| headers.get(name).filter(|it| !it.contains('\0')).cloned();
+    if let Some(parent) = header("traceparent") {
+        // An inherited state belongs to another trace.
+        let state = header("tracestate").unwrap_or_default();
+        environment.extend([("TRACEPARENT", parent), ("TRACESTATE", state)]);
+    }
+    environment.extend(header("baggage").map(|baggage| ("BAGGAGE", baggage)));
+    environment
 }
 
 /// Returns the reason for which `exit` counts as a failed attempt. A command that succeeded, or that was stopped for a reason

@@ -28,9 +28,10 @@ With a command, passes the job on standard input and acknowledges it if the comm
 command, the job returns to its position and the attempt does not count. Delivery is at least once,
 so the command should be idempotent.
 
-The command's environment has BATON_JOB_ID and BATON_JOB_ATTEMPT, and also BATON_LOCK_KEY and
-BATON_FENCING_TOKEN, with which `batonctl put --fence` writes only while this worker still holds
-the claim."
+The command's environment has BATON_JOB_ID, BATON_JOB_QUEUE, BATON_JOB_ATTEMPT, BATON_JOB_ENQUEUED
+(for a scheduled job, its tick) and BATON_JOB_HEADERS (a JSON object). The headers traceparent,
+tracestate and baggage also become TRACEPARENT, TRACESTATE and BAGGAGE. With BATON_LOCK_KEY and
+BATON_FENCING_TOKEN, `batonctl put --fence` writes only while this worker still holds the claim."
 )]
 pub struct Pop {
     /// Queue name
@@ -66,7 +67,7 @@ impl Pop {
             return print(job).await;
         }
         let (id, reporter) = (job.id().to_string(), command.reporter);
-        let exit = match command.run(&job, signals, Box::pin(pending())).await {
+        let exit = match command.run(&job, None, signals, Box::pin(pending())).await {
             Ok(Exit::Completed(0)) => return acknowledge(context, job, reporter).await,
             exit => exit,
         };

@@ -3,13 +3,14 @@
 use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use baton_recipes::{Error, NewJob, Pushed, Queue as Jobs};
-use clap::Args;
+use baton_recipes::{Error, NewJob, OnDuplicate, Pushed, Queue as Jobs, QueueView};
+use clap::{Args, ValueEnum, value_parser};
 
+use super::wait::print_output;
 use crate::commands::session::with_session;
-use crate::commands::timeout::seconds;
+use crate::commands::timeout::{positive, seconds};
 use crate::context::Context;
 use crate::error::{Failure, INVALID_INPUT, Result};
 use crate::lines::lines;
@@ -30,12 +31,33 @@ pub struct Push {
     /// Make the job available only after this delay
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     delay: Option<Duration>,
+    /// Make the job available at this time, such as 2030-01-31T09:00:00Z. A past time means now
+    #[arg(long, value_name = "TIMESTAMP", value_parser = timestamp, conflicts_with = "delay")]
+    at: Option<SystemTime>,
     /// Ordering group: jobs in the same group are processed one at a time, in push order
     #[arg(long)]
     group: Option<String>,
     /// Deduplication key: if the queue already has a job with this key, print that job's ID instead of adding another
     #[arg(long, value_name = "KEY")]
     unique: Option<String>,
+    /// What to do if the queue already has a job with the deduplication key
+    #[arg(long, value_name = "MODE", requires = "unique")]
+    on_duplicate: Option<Mode>,
+    /// Set a header, such as traceparent; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = header)]
+    header: Vec<(String, String)>,
+    /// Maximum number of attempts of this job [default: that of the worker or of the queue's policy]
+    #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..))]
+    attempts: Option<u32>,
+    /// Time limit of each attempt of this job [default: that of the worker or of the queue's policy]
+    #[arg(long, value_name = "TIME", value_parser = positive)]
+    time_limit: Option<Duration>,
+    /// Wait for the job and print its output instead of its ID, as `queue wait` does
+    #[arg(long, conflicts_with = "lines")]
+    wait: bool,
+    /// Maximum time to wait; the job stays in the queue [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = seconds, requires = "wait")]
+    timeout: Option<Duration>,
     /// Fail if the push would leave more than this many jobs in the queue
     #[arg(long, value_name = "NUMBER")]
     capacity: Option<u64>,
@@ -45,8 +67,35 @@ pub struct Push {
     lines: bool,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Mode {
+    /// Push nothing (the default)
+    Skip,
+    /// If that job is running, push a job that starts after it has ended
+    RunAfter,
+    /// Like run-after, but a job that is not running gets the new payload and options
+    Replace,
+}
+
+fn header(text: &str) -> std::result::Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+fn timestamp(text: &str) -> std::result::Result<SystemTime, &'static str> {
+    humantime::parse_rfc3339(text).or(Err("expected a time in UTC, such as 2030-01-31T09:00:00Z"))
+}
+
 impl Push {
     pub async fn run(self, context: &Context) -> Result<()> {
+        let view = QueueView::new(&context.client, &self.name)?;
+        if self.wait && view.policy().await?.completed_retention.is_none() {
+            return Err(Failure::error(format!(
+                "--wait needs completed jobs, which queue {:?} does not retain: set --completed-retention with `batonctl queue \
+                 policy`. No job was pushed",
+                self.name
+            )));
+        }
         let job = match &self.payload {
             Some(job) => job.as_bytes().to_vec(),
             None => {
@@ -71,7 +120,10 @@ impl Push {
         if let Err(Error::PartlyPushed { pushed, .. }) = &pushed {
             print_ids(pushed)?;
         }
-        print_ids(&pushed?)
+        match &pushed?[..] {
+            [job] if self.wait => print_output(context, &view, &job.id, self.timeout).await,
+            pushed => print_ids(pushed),
+        }
     }
 
     fn new_job(&self, payload: &[u8]) -> NewJob {
@@ -79,13 +131,29 @@ impl Push {
         if let Some(delay) = self.delay {
             job = job.delay(delay);
         }
+        if let Some(time) = self.at {
+            job = job.at(time);
+        }
         if let Some(group) = &self.group {
             job = job.group(group);
         }
         if let Some(key) = &self.unique {
             job = job.key(key);
         }
-        job
+        if let Some(attempts) = self.attempts {
+            job = job.attempts(attempts);
+        }
+        if let Some(limit) = self.time_limit {
+            job = job.time_limit(limit);
+        }
+        for (name, value) in &self.header {
+            job = job.header(name, value);
+        }
+        job.on_duplicate(match self.on_duplicate {
+            None | Some(Mode::Skip) => OnDuplicate::Skip,
+            Some(Mode::RunAfter) => OnDuplicate::RunAfter,
+            Some(Mode::Replace) => OnDuplicate::Replace,
+        })
     }
 }
 

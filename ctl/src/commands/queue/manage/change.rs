@@ -114,6 +114,7 @@ impl Purge {
             counts.delayed,
             counts.behind,
             counts.dead,
+            counts.completed,
         ];
         let is_selected = |state: &JobState| match self.state[..] {
             [] => *state != JobState::Claimed,

@@ -18,9 +18,15 @@ use crate::output::{self, json_line};
 /// Give one claimed job a new visibility timeout
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The claim moves to a session of its own and keeps its fencing token. The job is then redelivered
-when the new timeout expires, even if its worker is alive, and not before, even if the worker dies.
-A worker that enforces a timeout itself, such as `batonctl queue pop`, still stops at that timeout.
+The claim keeps its fencing token, and the job is redelivered when the new timeout expires, even if
+its worker is alive.
+
+A worker of an SDK, or a Rust or batonctl worker with a timeout, keeps the claim on its own session
+if the cluster has the capability job-options. The job is then also redelivered if the worker dies.
+SDK and Rust workers adopt the new timeout. `batonctl queue work` and `queue pop` still stop their
+command at the original one.
+
+Any other claim moves to a session of its own, and lasts for the new timeout even if its worker dies.
 
 Exits with code 76 if the job is not claimed.")]
 pub struct Extend {
@@ -28,7 +34,7 @@ pub struct Extend {
     name: String,
     /// Job ID
     job: JobId,
-    /// New visibility timeout, counted from now [default: the queue's policy, or 30s]
+    /// New visibility timeout, counted from now [default: the limit that the server enforces on the job, the queue's policy, or 30s]
     #[arg(long, value_name = "TIME", value_parser = time_limit_ms)]
     time_limit: Option<u32>,
     /// Extend only the claim with this fencing token [default: the current claim]

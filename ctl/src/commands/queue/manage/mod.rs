@@ -2,6 +2,7 @@
 
 mod change;
 mod extend;
+mod job;
 mod jobs;
 mod policy;
 mod queues;
@@ -19,7 +20,7 @@ pub use queues::list_queues;
 #[derive(Debug, Subcommand)]
 pub enum Manage {
     Jobs(jobs::Jobs),
-    Job(jobs::Job),
+    Job(job::Job),
     Policy(policy::Policy),
     /// Stop delivering jobs; pushes are still accepted, and claimed jobs can finish
     Pause {
@@ -58,7 +59,14 @@ fn view(context: &Context, name: &str) -> Result<QueueView> {
 }
 
 fn state_parser() -> impl TypedValueParser<Value = JobState> {
-    let names = PossibleValuesParser::new(["available", "claimed", "delayed", "blocked", "dead"]);
+    let names = PossibleValuesParser::new([
+        "available",
+        "claimed",
+        "delayed",
+        "blocked",
+        "dead",
+        "completed",
+    ]);
     names.try_map(|name| {
         let mut states = JobState::ALL.iter().copied();
         let state = states.find(|state| state.to_string().eq_ignore_ascii_case(&name));

@@ -13,7 +13,7 @@ use crate::go;
 use crate::output::Value;
 use crate::output::{Column, json_line, table_or_columns};
 
-/// Show or change a queue's retry, timeout, capacity, retention and concurrency settings
+/// Show or change a queue's retry, timeout, capacity, retention, concurrency and rate settings
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The policy is stored with the queue and applies to all producers and workers, and to jobs that are
@@ -23,6 +23,7 @@ policy. If a producer also passes a capacity, the lower one applies.
 Examples:
   batonctl queue policy mails
   batonctl queue policy mails --attempts 5 --time-limit 2m --dead-retention 14d
+  batonctl queue policy mails --completed-retention 1h --rate-limit 100 --rate-period 1m
   batonctl queue policy mails --unset capacity,concurrency")]
 pub struct Policy {
     /// Queue name
@@ -57,6 +58,15 @@ struct Changes {
     /// Maximum number of jobs claimed concurrently, across all workers
     #[arg(long, value_name = "NUMBER")]
     concurrency: Option<u32>,
+    /// How long an acknowledged job and its output are kept
+    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    completed_retention: Option<Duration>,
+    /// Maximum number of claims per --rate-period, across all workers
+    #[arg(long, value_name = "NUMBER")]
+    rate_limit: Option<u32>,
+    /// Period of --rate-limit
+    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    rate_period: Option<Duration>,
     /// Restore these settings to their default
     #[arg(
         long,
@@ -80,6 +90,9 @@ enum Setting {
     Capacity,
     DeadRetention,
     Concurrency,
+    CompletedRetention,
+    RateLimit,
+    RatePeriod,
 }
 
 /// Like [`seconds`], but also accepts whole days, such as `14d`.
@@ -121,7 +134,10 @@ impl Changes {
             TimeLimit: time_limit = time_limit,
             Capacity: capacity = capacity,
             DeadRetention: dead_retention = dead_retention,
-            Concurrency: concurrency = concurrency
+            Concurrency: concurrency = concurrency,
+            CompletedRetention: completed_retention = completed_retention,
+            RateLimit: rate_limit = rate_limit,
+            RatePeriod: rate_period = rate_period
         }
     }
 }
@@ -146,6 +162,13 @@ fn rows(policy: &QueuePolicy) -> Vec<Vec<String>> {
         ),
         ("dead-retention", time(policy.dead_retention), "forever"),
         ("concurrency", number(policy.concurrency), "unlimited"),
+        (
+            "completed-retention",
+            time(policy.completed_retention),
+            "none",
+        ),
+        ("rate-limit", number(policy.rate_limit), "unlimited"),
+        ("rate-period", time(policy.rate_period), "1s"),
     ];
     let row = |(name, value, default): (&str, Option<String>, &str)| {
         vec![
@@ -168,6 +191,9 @@ pub(super) fn write_json(json: Value<'_>, policy: &QueuePolicy) {
         ("capacity", policy.capacity.map(u128::from)),
         ("dead_retention_ms", millis(policy.dead_retention)),
         ("concurrency", policy.concurrency.map(u128::from)),
+        ("completed_retention_ms", millis(policy.completed_retention)),
+        ("rate_limit", policy.rate_limit.map(u128::from)),
+        ("rate_period_ms", millis(policy.rate_period)),
     ];
     json.object(|json| {
         for (name, value) in fields {

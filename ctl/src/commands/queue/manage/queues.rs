@@ -30,6 +30,7 @@ pub async fn list_queues(context: &Context) -> Result<()> {
                     for (field, count) in counts(queue) {
                         json.field(field).plain(count);
                     }
+                    json.field("completed").plain(queue.counts.completed);
                     json.field("paused").plain(queue.paused);
                     policy::write_json(json.field("policy"), &queue.policy);
                 });
@@ -50,10 +51,13 @@ pub async fn list_queues(context: &Context) -> Result<()> {
     ];
     columns.extend(numbers.map(Column::Number));
     columns.push(Column::Text("STATUS"));
+    let has_completed = queues.iter().any(|queue| queue.counts.completed > 0);
+    columns.extend(has_completed.then_some(Column::Number("COMPLETED")));
     let row = |queue: &QueueStatus| {
         let mut row = vec![queue.name.clone()];
         row.extend(counts(queue).map(|(_, count)| count.to_string()));
         row.push(if queue.paused { "paused" } else { "active" }.to_owned());
+        row.extend(has_completed.then(|| queue.counts.completed.to_string()));
         row
     };
     table_or_columns(&context.output, &columns, queues.iter().map(row).collect())
