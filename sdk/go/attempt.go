@@ -62,12 +62,12 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 	w := a.w
 	work := &activity{kind: "job of queue", name: a.id.Queue, owned: &a.ownership, goroutine: goroutineID()}
 	begun := w.c.activities.begin(work)
-	leave := func() {
+	leave := sync.OnceFunc(func() {
 		w.c.activities.end(work)
 		a.forget()
 		w.slots.release()
 		w.handlers.Done()
-	}
+	})
 	defer leave()
 
 	a.observed = w.c.observe(a.ctx, Operation{OperationJob, "queue", a.id.Queue, job.Token, job.ID})
@@ -87,6 +87,12 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 		return
 	}
 	defer context.AfterFunc(w.graceOver, func() { a.dismiss(dismissal()) })()
+	defer context.AfterFunc(w.abandoned, func() {
+		defer leave()
+		a.log(slog.LevelWarn, "baton: abandoning a handler that has not stopped after the grace period")
+		a.lose(dismissal())
+		a.interrupt()
+	})()
 	if a.timeLimit > 0 {
 		defer a.enforceTimeLimit(a.interrupt)()
 	}
@@ -102,7 +108,7 @@ func (a *attempt) isolate(stopping context.Context) bool {
 	ctx, cancel := alsoUntil(stopping, a.ctx)
 	defer cancel()
 	for other := range a.w.unsettled.snapshot() {
-		if other != a && !awaitClosed(ctx, other.settled) {
+		if other != a && !await(ctx, other.settled) {
 			return false
 		}
 	}

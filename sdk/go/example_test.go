@@ -88,7 +88,7 @@ func ExampleClient_Lead() {
 func ExampleWork() {
 	client := connect()
 	defer client.Close()
-	ctx, stop := context.WithCancel(context.Background()) // in a service, signal.NotifyContext
+	ctx, stop := context.WithCancel(context.Background()) // in a service, pass baton.StopOnSignals()
 	defer stop()
 
 	type Mail struct{ To string }

@@ -93,10 +93,10 @@ func notify(wake chan struct{}) {
 	}
 }
 
-// awaitClosed waits until done is closed. It reports false if ctx ends first.
-func awaitClosed(ctx context.Context, done <-chan struct{}) bool {
+// await receives from a channel. It reports false if ctx ends first.
+func await[T any](ctx context.Context, channel <-chan T) bool {
 	select {
-	case <-done:
+	case <-channel:
 		return true
 	case <-ctx.Done():
 		return false

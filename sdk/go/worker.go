@@ -9,6 +9,7 @@ import (
 
 const (
 	defaultAttempts = 25
+	defaultGrace    = 30 * time.Second
 	// giveUpTime is how long Close allows after the grace period for a handler to give up and for its job to be returned.
 	giveUpTime = time.Second
 )
@@ -32,10 +33,11 @@ func Attempts(n int) WorkOption {
 	}
 }
 
-// Grace sets how long a stopping worker waits before it cancels the contexts of its handlers. Default: 30 s.
+// Grace sets how long a stopping worker waits before it cancels the contexts of its handlers. Default: 30 s, or 25 s
+// with [StopOnSignals].
 func Grace(d time.Duration) WorkOption {
 	return func(w *worker) error {
-		w.grace = d
+		w.grace, w.hasGrace = d, true
 		return checkNotNegative("Grace", d)
 	}
 }
@@ -79,7 +81,7 @@ func checkNotNegative(name string, d time.Duration) error {
 // returns each job whose handler gives up with an error to the queue, without counting the attempt. Work returns after
 // all handlers have: with nil, with [ErrClosed] if the client was closed, or with an error that retrying does not fix,
 // such as [ErrDenied]. If ctx carries a hold that is lost, Work signals the handlers at once, returns their jobs to the
-// queue, and fails with [ErrLost].
+// queue, and fails with [ErrLost]. To stop on SIGTERM, see [StopOnSignals].
 func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *Job[T]) error, options ...WorkOption) error {
 	return q.c.WorkQueues(ctx, []Route{{Queue: q.name, Handler: NewHandler(handler)}}, options...)
 }
@@ -99,11 +101,14 @@ func (c *Client) WorkQueues(ctx context.Context, routes []Route, options ...Work
 	if len(routes) == 0 {
 		return newError(ErrInvalid, "WorkQueues needs at least one route")
 	}
-	w := &worker{Queue: c.Queue(routes[0].Queue), concurrency: 1, grace: 30 * time.Second, sources: map[string]*source{}, enclosing: enclosureOf(ctx)}
+	w := &worker{Queue: c.Queue(routes[0].Queue), concurrency: 1, grace: defaultGrace, sources: map[string]*source{}, enclosing: enclosureOf(ctx)}
 	for _, option := range options {
 		if err := option(w); err != nil {
 			return err
 		}
+	}
+	if w.stopsOnSignals && !w.hasGrace {
+		w.grace = signalGrace
 	}
 	for _, route := range routes {
 		if err := w.addSource(route); err != nil {
@@ -118,18 +123,21 @@ type worker struct {
 	*Queue
 	sources map[string]*source
 	// weights has a WeightedQueue message for each source.
-	weights               []object
-	middleware            []Middleware
-	concurrency, attempts int
-	grace, timeLimit      time.Duration
-	onError               func(error)
-	enclosing             enclosure
+	weights                  []object
+	middleware               []Middleware
+	concurrency, attempts    int
+	grace, timeLimit         time.Duration
+	hasGrace, stopsOnSignals bool
+	onError                  func(error)
+	enclosing                enclosure
 
 	slots     semaphore
 	handlers  sync.WaitGroup
 	unsettled attemptSet
 	// graceOver ends when the handlers of a stopping worker must give up.
 	graceOver context.Context
+	// abandoned ends when the worker no longer waits for its handlers, because the process is about to exit.
+	abandoned context.Context
 
 	// Only claimJobs uses the remaining fields.
 	// misses counts the consecutive polls that found the selected queue empty.
@@ -141,31 +149,41 @@ type worker struct {
 }
 
 func (w *worker) run(ctx context.Context) error {
+	cleanup := giveUpTime
+	if w.stopsOnSignals {
+		// The jobs of abandoned handlers are returned only after giveUpTime.
+		cleanup *= 2
+	}
 	// The max guards against an overflow.
-	stopping, end, err := w.c.beginLoop(ctx, &activity{goroutine: goroutineID(), stopTime: max(w.grace, w.grace+giveUpTime)})
+	stopping, end, err := w.c.beginLoop(ctx, &activity{goroutine: goroutineID(), stopTime: max(w.grace, w.grace+cleanup)})
 	if err != nil {
 		return err
 	}
 	defer end()
 	stopping, stop := context.WithCancel(stopping)
 	graceOver, endGrace := context.WithCancel(context.Background())
-	w.slots, w.graceOver = make(semaphore, w.concurrency), graceOver
+	abandoned, abandon := context.WithCancel(context.Background())
+	defer abandon()
+	running, finish := context.WithCancel(context.Background())
+	w.slots, w.graceOver, w.abandoned = make(semaphore, w.concurrency), graceOver, abandoned
 	w.unsettled.all = map[*attempt]bool{}
 
 	// The grace period runs while the last poll is being abandoned.
-	var timer sync.WaitGroup
-	timer.Add(1)
-	go func() {
-		defer timer.Done()
+	var helpers taskGroup
+	helpers.start(func() {
 		<-stopping.Done()
 		sleep(graceOver, w.grace)
 		endGrace()
-	}()
+	})
+	if w.stopsOnSignals {
+		w.handleSignals(running, &helpers, stop, endGrace, abandon)
+	}
 	err = w.claimJobs(stopping)
 	stop()
 	w.handlers.Wait()
+	finish()
 	endGrace()
-	timer.Wait()
+	helpers.close()
 	if err == nil && ctx.Err() == nil && w.c.stopping.Err() != nil {
 		return closedError()
 	}

@@ -47,7 +47,7 @@ func (w *worker) claimJobs(ctx context.Context) error {
 		w.slots.release()
 		queue, err := w.poll(ctx)
 		if w.suspect != nil {
-			awaitClosed(ctx, w.suspect.settled)
+			await(ctx, w.suspect.settled)
 			w.suspect = nil
 		}
 		switch kind := detailsOf(err).Kind; {
