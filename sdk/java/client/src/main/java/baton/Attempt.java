@@ -43,7 +43,7 @@ final class Attempt {
             observation = job.observe();
             boolean admitted = admit();
             Throwable failure = admitted ? handle() : null;
-            job.end();
+            job.conclude();
             settle(() -> admitted ? conclude(failure) : outcome.giveBack());
         } catch (Throwable e) {
             settle(() -> new JobOutcome.Result(Hook.Outcome.ERROR, e));
@@ -174,6 +174,8 @@ final class Attempt {
             return timeOut();
         } else if (failure == null) {
             return outcome.acknowledge();
+        } else if (failure instanceof JobPostponedException postponed && (loss == null || loss == STOPPING)) {
+            return outcome.postpone(postponed.delayMillis);
         }
         return loss == null ? outcome.fail(failure) : outcome.giveBack();
     }

@@ -69,6 +69,11 @@ public final class Client implements AutoCloseable {
         return new JobQueue(context, name);
     }
 
+    /** Returns a builder for one worker of several queues; see {@link Worker.Builder#queue(String, int)}. */
+    public Worker.Builder worker() {
+        return new Worker.Builder(context);
+    }
+
     /** Returns a shard group that exists already. */
     public ShardGroup shards(String name) {
         return new ShardGroup(context, name, null);
@@ -293,6 +298,18 @@ public final class Client implements AutoCloseable {
         /** Adds a hook. Hooks are called in the order in which they were added. */
         public Builder hook(Hook hook) {
             given.hooks.add(Objects.requireNonNull(hook, "hook"));
+            return this;
+        }
+
+        /** Adds middleware for every push and follow-up. Middleware is called in the order in which it was added. */
+        public Builder pushMiddleware(PushMiddleware middleware) {
+            given.pushMiddleware.add(Objects.requireNonNull(middleware, "middleware"));
+            return this;
+        }
+
+        /** Adds middleware for the handlers of every worker. The first one is the outermost. */
+        public Builder handlerMiddleware(Worker.Middleware middleware) {
+            given.handlerMiddleware.add(Objects.requireNonNull(middleware, "middleware"));
             return this;
         }
 

@@ -16,6 +16,7 @@ final class Context {
 
     private final ReentrantLock opening = new ReentrantLock();
     private volatile Session session;
+    private volatile boolean hasJobOptions;
     private boolean sessionsClosed;
 
     /** The two steps that end a watch. */
@@ -62,6 +63,25 @@ final class Context {
         checkSessionsOpen();
         session = opened;
         states.follow(opened);
+    }
+
+    /** Throws unless the cluster has the capability job-options, which {@code feature} needs. */
+    void requireJobOptions(String feature) {
+        Threads.uninterruptibly(() -> {
+            requireJobOptions(feature, Clock.after(settings.timeout));
+            return null;
+        });
+    }
+
+    void requireJobOptions(String feature, long deadline) throws InterruptedException {
+        // Only a positive result lasts, because the cluster may be in a rolling upgrade.
+        if (!hasJobOptions) {
+            Json found = transport.runInterruptibly(new Call("/v1/capabilities", new Json(), deadline));
+            if (!found.list("features", String.class).contains("job-options")) {
+                throw UnsupportedException.noJobOptions(feature);
+            }
+            hasJobOptions = true;
+        }
     }
 
     /** Reads the clock, and returns the state. */

@@ -23,7 +23,7 @@ public interface Hook {
         BUSY,
         /** The hold or the job, or an enclosing one, was lost. */
         LOST,
-        /** The waiter was interrupted, or the candidate, worker or client was closed. */
+        /** The waiter was interrupted, the job was postponed, or the candidate, worker or client was closed. */
         CANCELLED,
         /** A call, a callback or a handler failed. */
         ERROR

@@ -1,17 +1,21 @@
 package baton;
 
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.ConcurrentHashMap;
+import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.TimeUnit;
 
 /** A job that a worker has claimed. A loss interrupts its handler. */
 public final class Job extends Grant {
     final JobPoller.Terms terms;
+    final JobEffects effects = new JobEffects();
 
     private final Json fields;
-    private final Map<String, Json> results = new ConcurrentHashMap<>();
+    private final ProgressReporter progress = new ProgressReporter(this);
 
     private final Session.Member member = this::lose;
     private volatile long expiry = Clock.NEVER;
@@ -47,6 +51,32 @@ public final class Job extends Grant {
         return payload(fields);
     }
 
+    /**
+     * Decodes a JSON payload, as {@link Content#json} does.
+     *
+     * @throws JobFailedException if the payload does not match the type, which dead-letters the job
+     */
+    public <T> T json(Class<T> type) {
+        try {
+            return JsonValues.decode(text(), type);
+        } catch (InvalidException e) {
+            throw JobFailedException.permanent(e.getMessage());
+        }
+    }
+
+    /** Returns the headers that the job was pushed with. */
+    public Map<String, String> headers() {
+        return fields.textMap("headers");
+    }
+
+    /**
+     * Returns when the job was pushed, unless its producer did not record the time. For the job of a {@link Schedule},
+     * it is the tick, however late the job runs.
+     */
+    public Optional<Instant> enqueuedAt() {
+        return fields.time("enqueued_ms");
+    }
+
     /** Returns the number of this attempt, starting at 1. */
     public int attempt() {
         return (int) fields.number("attempt");
@@ -79,9 +109,63 @@ public final class Job extends Grant {
 
     /** Like {@link #setResult(String, String)}, with a binary value. */
     public void setResult(String key, byte[] value) {
-        // Encoding the key makes an invalid one fail in the handler, and not in the acknowledgement.
-        Arguments.utf8(key);
-        results.put(key, Json.of("key", key).with("data", value.clone()));
+        effects.setResult(key, value);
+    }
+
+    /**
+     * Sets the job's result for {@link JobQueue#await} and {@link JobQueue#job}. It is stored with the acknowledgement,
+     * and dropped unless the queue's policy has a {@linkplain QueuePolicy#completedRetention(Duration) retention}.
+     *
+     * @throws InvalidException above 64 KiB
+     * @throws LostException after the handler has returned
+     */
+    public void setOutput(String value) {
+        setOutput(Arguments.utf8(value));
+    }
+
+    /** Like {@link #setOutput(String)}, with a binary value. */
+    public void setOutput(byte[] value) {
+        effects.setOutput(value);
+    }
+
+    /** Like {@link #setOutput(String)}, with a value that is encoded as in {@link NewJob#json}. */
+    public void setJsonOutput(Object value) {
+        setOutput(JsonValues.encode(value));
+    }
+
+    /**
+     * Publishes the progress for {@link JobQueue#job} until the attempt ends. Neither blocks nor fails: the worker
+     * writes the latest value in the background, at most once a second. Clamps {@code percent} to the range from 0 to
+     * 100, and truncates {@code message} to 1000 characters.
+     */
+    public void reportProgress(int percent, String message) {
+        if (terms.hasJobOptions()) {
+            progress.report(percent, message);
+        }
+    }
+
+    /**
+     * Adds a follow-up: a job that is pushed atomically with the acknowledgement of this job, and thus exactly once.
+     * Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, for example
+     * because its queue is full, the attempt fails with that reason. Does no IO.
+     *
+     * <p>The follow-up passes through the client's push middleware, and inherits the headers traceparent, tracestate
+     * and baggage unless it has its own.
+     *
+     * @throws InvalidException beyond 1000 follow-ups, or 1 MiB in total in their JSON encoding
+     * @throws LostException after the handler has returned
+     */
+    public void thenPush(String queue, NewJob job) {
+        Objects.requireNonNull(queue, "queue");
+        if (!terms.hasJobOptions()) {
+            throw UnsupportedException.noJobOptions("thenPush");
+        }
+        effects.addFollowUp(queue, job.encode(context, queue, headers()));
+    }
+
+    /** Like {@link #thenPush(String, NewJob)}, with a text payload. */
+    public void thenPush(String queue, String payload) {
+        thenPush(queue, NewJob.of(payload));
     }
 
     static byte[] payload(Json job) {
@@ -107,8 +191,11 @@ public final class Job extends Grant {
                 : Observation.start(hooks, new Hook.Operation(Hook.Kind.JOB, "queue", queue(), token(), id()));
     }
 
-    List<Json> results() {
-        return List.copyOf(results.values());
+    /** Ends the attempt for the application, once its handler has returned or will not start. */
+    void conclude() {
+        effects.seal();
+        progress.stop();
+        end();
     }
 
     /** Returns a request that names this claim. */

@@ -3,6 +3,7 @@ package baton;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.lang.System.Logger.Level;
+import java.time.Duration;
 
 /** The calls that end an attempt. Each tells the server and then the application. */
 final class JobOutcome {
@@ -21,12 +22,22 @@ final class JobOutcome {
     }
 
     Result acknowledge() {
-        BatonException error = send("/v1/queue/acknowledge", job.claim().with("results", job.results()));
+        BatonException error = send("/v1/queue/acknowledge", job.effects.addTo(job.claim(), job.terms.hasJobOptions()));
         if (error == null) {
             return new Result(Hook.Outcome.OK, null);
         }
         // A write guard refuses the results with the same error as a lost claim.
-        return refused(error, !job.results().isEmpty());
+        return refused(error, job.effects.hasWrites());
+    }
+
+    Result postpone(long delayMillis) {
+        if (!job.terms.hasJobOptions()) {
+            String reason =
+                    UnsupportedException.noJobOptions("postponing a job").getMessage();
+            return fail(JobFailedException.retryAfter(Duration.ofMillis(delayMillis), reason));
+        }
+        BatonException error = send("/v1/queue/return", job.claim().with("delay_ms", delayMillis));
+        return error == null ? new Result(Hook.Outcome.CANCELLED, null) : refused(error, false);
     }
 
     /** Fails the job if its claim may have survived the refusal of an outcome, so that it is retried. */

@@ -1,6 +1,7 @@
 package baton;
 
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
@@ -9,16 +10,22 @@ final class JobPoller {
     private static final int DEFAULT_ATTEMPTS = 25;
     private static final int MAX_BATCH = 60;
     private static final long POLL_MILLIS = 20_000;
+    private static final long MISS_PAUSE = Clock.millis(25);
+    private static final int MAX_MISSES = 8;
 
     private final Worker worker;
     private final Context context;
     private final Task task;
-    private final String queue;
-    private final Worker.Handler handler;
+    private final Map<String, Route> routes;
     private final int attempts;
     private final long timeLimit;
-    /** Null until a response has had the queue's policy. */
+    /** The terms of the queue to claim from. Null until a response has had its policy. */
     private Terms terms;
+    /** Number of consecutive selections whose jobs other workers have claimed first. */
+    private int misses;
+
+    /** One queue of a worker. */
+    record Route(int weight, Worker.Handler handler) {}
 
     /**
      * The settings under which a queue's jobs are claimed, from the worker's options and the last response.
@@ -31,11 +38,10 @@ final class JobPoller {
      */
     record Terms(String queue, int attempts, int policyAttempts, long timeLimit, boolean hasJobOptions) {}
 
-    JobPoller(Worker worker, Context context, String queue, Worker.Handler handler, int attempts, long timeLimit) {
+    JobPoller(Worker worker, Context context, Map<String, Route> routes, int attempts, long timeLimit) {
         this.worker = worker;
         this.context = context;
-        this.queue = queue;
-        this.handler = handler;
+        this.routes = routes;
         this.attempts = attempts;
         this.timeLimit = timeLimit;
         task = worker.task;
@@ -71,8 +77,38 @@ final class JobPoller {
     }
 
     private List<Attempt> poll(int free) {
+        if (routes.size() > 1) {
+            return pollSeveral(free);
+        }
+        String name = routes.keySet().iterator().next();
         // The first call claims nothing, because the other fields depend on its response.
-        return terms == null ? claim(queue, 0, 0) : claim(queue, free, POLL_MILLIS);
+        return terms == null ? claim(name, 0, 0) : claim(name, free, POLL_MILLIS);
+    }
+
+    private List<Attempt> pollSeveral(int free) {
+        // The pause keeps a series of lost races from becoming a busy loop.
+        task.pause(Math.max(0, misses - 1) * MISS_PAUSE);
+        Json selected = select();
+        String name = selected.text("queue");
+        if (!routes.containsKey(name)) {
+            return List.of();
+        }
+        terms = termsOf(name, selected);
+        // One selection must not fill all slots. The cap is the same for every queue, because selection is weighted.
+        List<Attempt> started = claim(name, Math.min(free, (worker.concurrency - 1) / 4 + 1), 0);
+        misses = started.isEmpty() ? Math.min(misses + 1, MAX_MISSES) : 0;
+        return started;
+    }
+
+    /** Waits until one of the queues has a job. */
+    private Json select() {
+        context.requireJobOptions("a worker with several queues");
+        List<Json> queues = routes.entrySet().stream()
+                .map(route -> Json.of("queue", route.getKey())
+                        .with("weight", route.getValue().weight()))
+                .toList();
+        Call call = new Call("/v1/queue/select", Json.of("queues", queues).with("wait_ms", POLL_MILLIS), Clock.NEVER);
+        return context.transport.run(task.track(call.longPoll(Clock.millis(POLL_MILLIS))));
     }
 
     /** Claims jobs, and starts an attempt for each. */
@@ -86,7 +122,7 @@ final class JobPoller {
             Json response = session.run(task.track(call));
             terms = termsOf(name, response);
             return jobsOf(session, response).stream()
-                    .map(job -> worker.start(job, handler))
+                    .map(job -> worker.start(job, routes.get(name).handler()))
                     .toList();
         } catch (BatonException e) {
             if (session.loss() != null) {

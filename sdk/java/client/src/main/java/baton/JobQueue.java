@@ -1,15 +1,22 @@
 package baton;
 
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.stream.Stream;
 
 /** A job queue with at-least-once delivery. A queue needs no prior creation. */
 public final class JobQueue {
+    /** Time for a purge, to which the server responds only after it has deleted every batch. */
+    private static final long PURGE_WAIT = Clock.millis(20_000);
+
     private final Context context;
     private final String name;
+    private final JobLookup lookup;
 
     /**
      * The result of a push.
@@ -33,7 +40,28 @@ public final class JobQueue {
      * @param dead jobs in the dead-letter queue
      * @param idleWorkers workers that are waiting for a job
      */
-    public record Stats(long available, long claimed, long delayed, long blocked, long dead, long idleWorkers) {}
+    public record Stats(long available, long claimed, long delayed, long blocked, long dead, long idleWorkers) {
+        static Stats from(Json stats) {
+            return new Stats(
+                    stats.number("free"),
+                    stats.number("taken"),
+                    stats.number("delayed"),
+                    stats.number("behind"),
+                    stats.number("dead"),
+                    stats.number("waiting"));
+        }
+    }
+
+    /**
+     * The settings and the job counts of a queue.
+     *
+     * @param stats the number of unfinished and dead-lettered jobs
+     * @param completed the number of completed jobs that are retained
+     * @param policy the stored policy
+     * @param paused whether delivery is paused
+     * @param oldestAge how long the oldest available job has waited, if there is one
+     */
+    public record Info(Stats stats, long completed, QueuePolicy policy, boolean paused, Optional<Duration> oldestAge) {}
 
     /**
      * A job in the dead-letter queue.
@@ -54,6 +82,7 @@ public final class JobQueue {
     JobQueue(Context context, String name) {
         this.context = context;
         this.name = name;
+        lookup = new JobLookup(context, name);
     }
 
     /** Pushes a job with a text payload. */
@@ -63,8 +92,7 @@ public final class JobQueue {
 
     /** Pushes a job. */
     public Pushed push(NewJob job) {
-        return Pushed.from(
-                context.transport.write("/v1/queue/push", job.fields.copy().with("queue", name)));
+        return Pushed.from(context.transport.write("/v1/queue/push", encode(job).with("queue", name)));
     }
 
     /**
@@ -75,7 +103,45 @@ public final class JobQueue {
      */
     public List<Pushed> pushMany(List<NewJob> jobs) {
         return BulkPush.run(
-                context.transport, name, jobs.stream().map(job -> job.fields).toList());
+                context.transport, name, jobs.stream().map(this::encode).toList());
+    }
+
+    private Json encode(NewJob job) {
+        Json encoded = job.encode(context, name, Map.of());
+        NewJob.gatedField(encoded).ifPresent(field -> context.requireJobOptions("the job option " + field));
+        return encoded;
+    }
+
+    /**
+     * Returns a job in any state.
+     *
+     * @throws NotFoundException if the job was cancelled or never pushed, or was acknowledged and is not retained
+     */
+    public JobInfo job(String id) {
+        return lookup.get(id);
+    }
+
+    /** Returns the jobs in a state. The stream fetches pages as it is consumed, so it is not one snapshot. */
+    public Stream<JobInfo> jobs(JobState state) {
+        return lookup.list(state, "");
+    }
+
+    /** Like {@link #jobs(JobState)}, for the jobs whose last error contains a text, ignoring case. */
+    public Stream<JobInfo> jobs(JobState state, String error) {
+        return lookup.list(state, error);
+    }
+
+    /**
+     * Waits through retries and outages until a job is completed, and returns its output, if it has one. The queue's
+     * policy must have a {@linkplain QueuePolicy#completedRetention(Duration) retention}.
+     *
+     * @throws JobDeadException if the job is dead-lettered
+     * @throws BusyException if the job has not finished at the timeout
+     * @throws UnavailableException if the cluster is unavailable at the timeout
+     * @throws NotFoundException like {@link #job}
+     */
+    public Optional<Content> await(String id, Duration timeout) throws InterruptedException {
+        return lookup.await(id, timeout);
     }
 
     /** Starts a worker that runs up to {@code concurrency} jobs at a time. */
@@ -85,24 +151,60 @@ public final class JobQueue {
 
     /** Returns a builder for a worker with further options. */
     public Worker.Builder worker() {
-        return new Worker.Builder(context, name);
+        return new Worker.Builder(context).queue(name, 1);
     }
 
     /** Counts the queue's jobs. */
     public Stats stats() {
-        Json stats = context.transport.read("/v1/queue/stats", request());
-        return new Stats(
-                stats.number("free"),
-                stats.number("taken"),
-                stats.number("delayed"),
-                stats.number("behind"),
-                stats.number("dead"),
-                stats.number("waiting"));
+        return Stats.from(context.transport.read("/v1/queue/stats", request()));
+    }
+
+    /** Returns the queue's policy, pause state and job counts. */
+    public Info info() {
+        Json info = context.transport.read("/v1/queue/get", request());
+        Json stats = info.object("stats");
+        return new Info(
+                Stats.from(stats),
+                stats.number("completed"),
+                new QueuePolicy(info.object("policy")),
+                info.flag("paused"),
+                info.duration("oldest_age_ms"));
     }
 
     /** Changes the given settings for all clients, and keeps the others. */
     public void setPolicy(QueuePolicy policy) {
-        context.transport.write("/v1/queue/policy", request().with("policy", policy.fields));
+        writePolicy(request(), policy);
+    }
+
+    /** Like {@link #setPolicy}, but restores the other settings to their defaults. */
+    public void replacePolicy(QueuePolicy policy) {
+        writePolicy(request().with("reset", true), policy);
+    }
+
+    private void writePolicy(Json request, QueuePolicy policy) {
+        policy.gatedField().ifPresent(field -> context.requireJobOptions("the setting " + field));
+        context.transport.write("/v1/queue/policy", request.with("policy", policy.fields));
+    }
+
+    /** Stops the delivery of jobs until {@link #resume}. Pushes are still accepted, and running jobs can finish. */
+    public void pause() {
+        context.transport.write("/v1/queue/pause", request());
+    }
+
+    /** Resumes the delivery of jobs. */
+    public void resume() {
+        context.transport.write("/v1/queue/resume", request());
+    }
+
+    /**
+     * Deletes the jobs in the given states, by default in all except {@link JobState#CLAIMED}, and returns how many
+     * there were. Keeps the policy and the schedules. A call that fails may have deleted some jobs.
+     */
+    public long purge(JobState... states) {
+        Json request =
+                request().with("states", Stream.of(states).map(lookup::nameOf).toList());
+        Call call = new Call("/v1/queue/purge", request, Clock.after(context.settings.timeout + PURGE_WAIT));
+        return context.transport.run(call.write().longPoll(PURGE_WAIT)).number("purged");
     }
 
     /** Deletes jobs in any state, and returns how many there were. The worker of a running job loses it. */

@@ -1,12 +1,16 @@
 package baton;
 
+import java.time.Duration;
+import java.time.Instant;
 import java.util.Base64;
 import java.util.Collections;
 import java.util.HexFormat;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.OptionalInt;
+import java.util.Set;
 import java.util.TreeMap;
 
 /** A JSON object in protobuf's mapping: absent fields have their default, and 64-bit integers may be strings. */
@@ -23,6 +27,15 @@ final class Json {
             fields.put(name, value);
         }
         return this;
+    }
+
+    Json without(String name) {
+        fields.remove(name);
+        return this;
+    }
+
+    Set<String> names() {
+        return Collections.unmodifiableSet(fields.keySet());
     }
 
     Json copy() {
@@ -63,6 +76,19 @@ final class Json {
 
     OptionalInt optionalInt(String name) {
         return has(name) ? OptionalInt.of((int) number(name)) : OptionalInt.empty();
+    }
+
+    Optional<Duration> duration(String name) {
+        return has(name) ? Optional.of(Duration.ofMillis(number(name))) : Optional.empty();
+    }
+
+    /** Returns a Unix time in milliseconds, unless it is 0. */
+    Optional<Instant> time(String name) {
+        return Optional.of(number(name)).filter(millis -> millis != 0).map(Instant::ofEpochMilli);
+    }
+
+    Optional<Json> optionalObject(String name) {
+        return has(name) ? Optional.of(object(name)) : Optional.empty();
     }
 
     byte[] bytes(String name) {
@@ -115,8 +141,12 @@ final class Json {
 
     @Override
     public String toString() {
+        return encode(fields);
+    }
+
+    static String encode(Object value) {
         StringBuilder out = new StringBuilder();
-        write(out, fields);
+        write(out, value);
         return out.toString();
     }
 

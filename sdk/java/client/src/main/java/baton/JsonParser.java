@@ -10,7 +10,8 @@ import java.util.regex.Pattern;
 
 /** Parses responses. The client has its own parser so that it cannot clash with an application's JSON library. */
 final class JsonParser {
-    private static final int MAX_DEPTH = 64;
+    static final int MAX_DEPTH = 64;
+
     private static final Pattern NUMBER = Pattern.compile("-?(0|[1-9]\\d*)(\\.\\d+)?([eE][+-]?\\d{1,4})?");
 
     private final String text;
@@ -21,13 +22,21 @@ final class JsonParser {
     }
 
     static Json parse(String text) throws ProtocolException {
+        if (parseValue(text) instanceof Json object) {
+            return object;
+        }
+        throw new JsonParser(text).error();
+    }
+
+    /** Returns a Json, a List, a String, a BigDecimal, a Boolean or null. */
+    static Object parseValue(String text) throws ProtocolException {
         JsonParser parser = new JsonParser(text);
         Object value = parser.value(0);
         parser.skipSpace();
-        if (value instanceof Json object && parser.position == text.length()) {
-            return object;
+        if (parser.position != text.length()) {
+            throw parser.error();
         }
-        throw parser.error();
+        return value;
     }
 
     private Object value(int depth) throws ProtocolException {

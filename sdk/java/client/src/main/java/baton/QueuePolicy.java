@@ -1,8 +1,12 @@
 package baton;
 
 import java.time.Duration;
+import java.util.Optional;
+import java.util.OptionalInt;
+import java.util.OptionalLong;
+import java.util.stream.Stream;
 
-/** Changes to the settings that are stored with a queue. Instances are immutable. */
+/** Settings that are stored with a queue, or changes to them. Instances are immutable. */
 public final class QueuePolicy {
     final Json fields;
 
@@ -11,7 +15,7 @@ public final class QueuePolicy {
         this(new Json());
     }
 
-    private QueuePolicy(Json fields) {
+    QueuePolicy(Json fields) {
         this.fields = fields;
     }
 
@@ -53,6 +57,78 @@ public final class QueuePolicy {
     /** Sets the maximum number of jobs that all workers together run at the same time. */
     public QueuePolicy concurrency(int concurrency) {
         return with("concurrency", concurrency);
+    }
+
+    /** Sets how long an acknowledged job and its output are kept. By default, they are not. */
+    public QueuePolicy completedRetention(Duration retention) {
+        return with("completed_retention_ms", Arguments.millis("completedRetention", retention));
+    }
+
+    /** Sets the maximum number of jobs that all workers together claim in each {@code period}. */
+    public QueuePolicy rateLimit(int limit, Duration period) {
+        return with("rate_limit", limit).with("rate_period_ms", Arguments.millis("period", period));
+    }
+
+    /** Returns the limit of attempts, if it is set. */
+    public OptionalInt attempts() {
+        return fields.optionalInt("attempts");
+    }
+
+    /** Returns the first backoff, if it is set. */
+    public Optional<Duration> backoff() {
+        return fields.duration("backoff_ms");
+    }
+
+    /** Returns the maximum backoff, if it is set. */
+    public Optional<Duration> maxBackoff() {
+        return fields.duration("backoff_max_ms");
+    }
+
+    /** Returns the variation of the backoff, if it is set. */
+    public OptionalInt jitterPercent() {
+        return fields.optionalInt("jitter_percent");
+    }
+
+    /** Returns the time limit of an attempt, if it is set. */
+    public Optional<Duration> timeLimit() {
+        return fields.duration("time_limit_ms");
+    }
+
+    /** Returns the capacity, if it is set. */
+    public OptionalLong capacity() {
+        return fields.has("capacity") ? OptionalLong.of(fields.number("capacity")) : OptionalLong.empty();
+    }
+
+    /** Returns the retention of dead-lettered jobs, if it is set. */
+    public Optional<Duration> deadRetention() {
+        return fields.duration("dead_retention_ms");
+    }
+
+    /** Returns the limit of concurrent jobs, if it is set. */
+    public OptionalInt concurrency() {
+        return fields.optionalInt("concurrency");
+    }
+
+    /** Returns the retention of completed jobs, if it is set. */
+    public Optional<Duration> completedRetention() {
+        return fields.duration("completed_retention_ms");
+    }
+
+    /** Returns the limit of claims in each period, if it is set. */
+    public OptionalInt rateLimit() {
+        return fields.optionalInt("rate_limit");
+    }
+
+    /** Returns the period of the rate limit, if it is set. */
+    public Optional<Duration> ratePeriod() {
+        return fields.duration("rate_period_ms");
+    }
+
+    /** Returns a setting that needs the capability job-options. */
+    Optional<String> gatedField() {
+        return Stream.of("completed_retention_ms", "rate_limit")
+                .filter(fields::has)
+                .findFirst();
     }
 
     private QueuePolicy with(String name, Object value) {

@@ -81,16 +81,12 @@ public record ScheduleInfo(
                 schedule.choice("missed", Schedule.Missed.SKIP),
                 schedule.choice("overlap", Schedule.Overlap.ALLOW),
                 schedule.flag("paused"),
-                time(info, "next_run_ms"),
-                time(run, "scheduled_ms")
+                info.time("next_run_ms"),
+                run.time("scheduled_ms")
                         .map(tick -> new Run(
                                 tick, run.text("job"), run.choice("result", Result.UNKNOWN), run.text("detail"))),
-                time(info, "last_success_ms"),
+                info.time("last_success_ms"),
                 (int) info.number("failures"),
                 info.text("problem"));
-    }
-
-    private static Optional<Instant> time(Json message, String field) {
-        return Optional.of(message.number(field)).filter(millis -> millis != 0).map(Instant::ofEpochMilli);
     }
 }

@@ -21,6 +21,8 @@ import javax.net.ssl.SSLContext;
 final class Settings {
     final List<Endpoint> endpoints;
     final List<Hook> hooks;
+    final List<PushMiddleware> pushMiddleware;
+    final List<Worker.Middleware> handlerMiddleware;
     final Tls tls;
     final String user;
     final String password;
@@ -37,6 +39,8 @@ final class Settings {
     /** The settings that the application has passed. Null selects the environment, and then the default. */
     static final class Explicit {
         final List<Hook> hooks = new ArrayList<>();
+        final List<PushMiddleware> pushMiddleware = new ArrayList<>();
+        final List<Worker.Middleware> handlerMiddleware = new ArrayList<>();
         Map<String, String> environment = System.getenv();
         List<String> endpoints;
         Path caCert;
@@ -58,6 +62,8 @@ final class Settings {
     Settings(Explicit given) {
         Environment env = new Environment(given.environment);
         hooks = List.copyOf(given.hooks);
+        pushMiddleware = List.copyOf(given.pushMiddleware);
+        handlerMiddleware = List.copyOf(given.handlerMiddleware);
         tls = new Tls(
                 or(given.caCert, () -> env.text(env.find("CACERT")).map(Path::of), null),
                 or(given.cert, () -> env.text(env.find("CERT")).map(Path::of), null),

@@ -7,4 +7,9 @@ public final class UnsupportedException extends BatonException {
     UnsupportedException(String message, String reason) {
         super(message, reason);
     }
+
+    static UnsupportedException noJobOptions(String feature) {
+        return new UnsupportedException(
+                feature + " needs the capability job-options; upgrade every member of the cluster", "");
+    }
 }

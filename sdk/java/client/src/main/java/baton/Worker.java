@@ -2,8 +2,11 @@ package baton;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -14,9 +17,9 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
 /**
- * Claims and runs the jobs of a queue. It survives outages and lost sessions, and stops by itself only if the cluster
- * refuses its requests or an enclosing hold is lost. Its threads are daemons, so a program that does nothing else calls
- * {@link #await}.
+ * Claims and runs the jobs of one or more queues. It survives outages and lost sessions, and stops by itself only if
+ * the cluster refuses its requests or an enclosing hold is lost. Its threads are daemons, so a program that does
+ * nothing else calls {@link #await}.
  */
 public final class Worker implements AutoCloseable {
     private static final Duration DEFAULT_GRACE = Duration.ofSeconds(30);
@@ -25,13 +28,15 @@ public final class Worker implements AutoCloseable {
     /** Time after the grace period for a handler to give up and for its job to be returned. */
     private static final Duration GIVE_UP_TIMEOUT = Duration.ofSeconds(1);
 
+    private static final int MAX_NAMED_QUEUES = 10;
+
     final Task task;
+    final int concurrency;
     final Deliveries deliveries;
     final CompletableFuture<Void> stopping = new CompletableFuture<>();
 
     private final Context context;
     private final String description;
-    private final int concurrency;
     private final Duration grace;
     /** Null if errors are only logged. */
     private final Consumer<Throwable> onError;
@@ -50,17 +55,25 @@ public final class Worker implements AutoCloseable {
     @FunctionalInterface
     public interface Handler {
         /**
-         * Processes a job. Returning acknowledges it, and throwing fails it; see {@link JobFailedException}. The
-         * thread is interrupted if the job is lost, reaches its time limit, or a stopping worker's grace period ends.
-         * To give up, throw any exception.
+         * Processes a job. Returning acknowledges it, and throwing fails it; see {@link JobFailedException} and
+         * {@link JobPostponedException}. The thread is interrupted if the job is lost, reaches its time limit, or a
+         * stopping worker's grace period ends. To give up, throw any exception.
          */
         void handle(Job job) throws Exception;
+    }
+
+    /** Wraps the handlers of a worker. */
+    @FunctionalInterface
+    public interface Middleware {
+        /** Processes a job by calling {@code next}. Returning or throwing decides the outcome, as for a handler. */
+        void handle(Job job, Handler next) throws Exception;
     }
 
     /** The options of a worker. Not thread-safe. */
     public static final class Builder {
         private final Context context;
-        private final String queue;
+        private final Map<String, JobPoller.Route> routes = new LinkedHashMap<>();
+        private final List<Middleware> middleware;
         private int concurrency = 1;
         private int attempts;
         private long timeLimit;
@@ -68,9 +81,35 @@ public final class Worker implements AutoCloseable {
         private boolean stopOnSignals;
         private Consumer<Throwable> onError;
 
-        Builder(Context context, String queue) {
+        Builder(Context context) {
             this.context = context;
-            this.queue = queue;
+            middleware = new ArrayList<>(context.settings.handlerMiddleware);
+        }
+
+        /**
+         * Adds a queue, of at most 4096, for the handler of {@link #start(Handler)}. The queues share the worker's
+         * concurrency. Among those that have jobs, each gets claims in proportion to its weight.
+         */
+        public Builder queue(String name, int weight) {
+            return route(name, weight, null);
+        }
+
+        /** Like {@link #queue(String, int)}, with a handler for this queue. */
+        public Builder queue(String name, int weight, Handler handler) {
+            return route(name, weight, Objects.requireNonNull(handler, "handler"));
+        }
+
+        private Builder route(String name, int weight, Handler handler) {
+            if (routes.putIfAbsent(name, new JobPoller.Route(Arguments.positive("weight", weight), handler)) != null) {
+                throw new InvalidException("queue \"" + name + "\" must be added to a worker only once");
+            }
+            return this;
+        }
+
+        /** Adds middleware, inside that of the client. The first one is the outermost. */
+        public Builder middleware(Middleware value) {
+            middleware.add(Objects.requireNonNull(value, "middleware"));
+            return this;
         }
 
         /** Sets how many jobs run at a time, each in its own thread. The default is 1. */
@@ -115,15 +154,45 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
-        /** Starts the worker. */
+        /** Starts the worker, with a handler for the queues that have none of their own. */
         public Worker start(Handler handler) {
-            return new Worker(this, Objects.requireNonNull(handler, "handler"));
+            return new Worker(this, resolve(Objects.requireNonNull(handler, "handler")));
+        }
+
+        /** Starts a worker whose queues each have their own handler. */
+        public Worker start() {
+            return new Worker(this, resolve(null));
+        }
+
+        private Map<String, JobPoller.Route> resolve(Handler fallback) {
+            if (routes.isEmpty()) {
+                throw new InvalidException("a worker must have a queue: call queue(name, weight)");
+            }
+            Map<String, JobPoller.Route> resolved = new LinkedHashMap<>();
+            routes.forEach((name, route) -> {
+                Handler handler = route.handler() != null ? route.handler() : fallback;
+                if (handler == null) {
+                    throw new InvalidException("queue \"" + name + "\" has no handler: pass one to queue or start");
+                }
+                resolved.put(name, new JobPoller.Route(route.weight(), wrap(handler, 0)));
+            });
+            return resolved;
+        }
+
+        private Handler wrap(Handler handler, int from) {
+            if (from == middleware.size()) {
+                return handler;
+            }
+            Middleware outer = middleware.get(from);
+            Handler next = wrap(handler, from + 1);
+            return job -> outer.handle(job, next);
         }
     }
 
-    private Worker(Builder options, Handler handler) {
+    private Worker(Builder options, Map<String, JobPoller.Route> routes) {
         context = options.context;
-        description = "a worker of queue \"" + options.queue + "\"";
+        description = "a worker of the queues "
+                + routes.keySet().stream().limit(MAX_NAMED_QUEUES).toList();
         concurrency = options.concurrency;
         boolean hooked = options.stopOnSignals;
         grace = Objects.requireNonNullElse(options.grace, hooked ? SIGNAL_GRACE : DEFAULT_GRACE);
@@ -131,7 +200,7 @@ public final class Worker implements AutoCloseable {
         pool = context.threads.pool("job", concurrency);
         task = new Task(context, "worker");
         deliveries = new Deliveries(context);
-        poller = new JobPoller(this, context, options.queue, handler, options.attempts, options.timeLimit);
+        poller = new JobPoller(this, context, routes, options.attempts, options.timeLimit);
         long patience = TimeUnit.NANOSECONDS.convert(grace.plus(GIVE_UP_TIMEOUT.multipliedBy(hooked ? 2 : 1)));
         task.start(hooked ? this::workUntilExit : this::work, new Shutdown.Loop(this::stop, patience));
     }

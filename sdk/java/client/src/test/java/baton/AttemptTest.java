@@ -5,8 +5,10 @@ import static baton.MockServer.error;
 import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.io.IOException;
+import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.List;
 import java.util.Queue;
@@ -90,6 +92,15 @@ class AttemptTest {
     }
 
     @Test
+    void aPushOptionFailsOnAnOlderCluster() throws Exception {
+        try (MockServer server = new MockServer(request -> OK);
+                Client client = clientOf(server).build()) {
+            assertThrows(UnsupportedException.class, () -> client.queue("q")
+                    .push(NewJob.of("x").attempts(2)));
+        }
+    }
+
+    @Test
     void anOlderClusterGetsNoNewFields() throws Exception {
         CompletableFuture<Json> failure = new CompletableFuture<>();
         try (MockServer server = new MockServer(request -> switch (request.path()) {
@@ -105,7 +116,8 @@ class AttemptTest {
                 });
                 Client client = clientOf(server).build()) {
             client.queue("q").worker().onError(error -> {}).start(job -> {
-                throw new IOException();
+                job.reportProgress(1, "");
+                throw new JobPostponedException(Duration.ofSeconds(1));
             });
             assertFalse(failure.get().has("stack_trace"));
             assertFalse(server.requestsTo("/v1/queue/next").get(1).body().has("isolate"));

@@ -2,6 +2,8 @@ package baton.boot;
 
 import baton.Client;
 import baton.Hook;
+import baton.PushMiddleware;
+import baton.Worker;
 import java.util.Map;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.actuate.autoconfigure.health.ConditionalOnEnabledHealthIndicator;
@@ -25,13 +27,20 @@ public class BatonAutoConfiguration {
 
     @Bean
     @ConditionalOnMissingBean
-    Client batonClient(BatonProperties properties, ObjectProvider<SslBundles> bundles, ObjectProvider<Hook> hooks) {
+    Client batonClient(
+            BatonProperties properties,
+            ObjectProvider<SslBundles> bundles,
+            ObjectProvider<Hook> hooks,
+            ObjectProvider<PushMiddleware> pushMiddleware,
+            ObjectProvider<Worker.Middleware> handlerMiddleware) {
         Client.Builder builder = Client.builder().environment(properties.variables());
         if (StringUtils.hasText(properties.sslBundle())) {
             builder.sslContext(
                     bundles.getObject().getBundle(properties.sslBundle()).createSslContext());
         }
         hooks.orderedStream().forEach(builder::hook);
+        pushMiddleware.orderedStream().forEach(builder::pushMiddleware);
+        handlerMiddleware.orderedStream().forEach(builder::handlerMiddleware);
         return builder.build();
     }
 

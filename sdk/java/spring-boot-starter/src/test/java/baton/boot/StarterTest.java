@@ -8,7 +8,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import baton.Candidate;
 import baton.Client;
 import baton.Hook;
+import baton.JobQueue;
+import baton.PushMiddleware;
 import baton.SessionState;
+import baton.Worker;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
 import java.time.Duration;
@@ -85,6 +88,17 @@ class StarterTest {
         });
         start(server).lock("hooked").run(held -> {});
         assertEquals(SessionState.CONNECTED, seen.get());
+    }
+
+    @Test
+    void middlewareBeansApplyToEveryPushAndWorker(BatonServer server) throws Exception {
+        CompletableFuture<Map<String, String>> seen = new CompletableFuture<>();
+        context.registerBean(PushMiddleware.class, () -> (queue, headers) -> headers.put("tenant", "a"));
+        context.registerBean(Worker.Middleware.class, () -> (job, next) -> seen.complete(job.headers()));
+        JobQueue queue = start(server).queue("wrapped");
+        queue.push("x");
+        queue.work(1, job -> {});
+        assertEquals(Map.of("tenant", "a"), seen.get());
     }
 
     @Test

@@ -1,0 +1,185 @@
+package baton.tests;
+
+import static baton.tests.Support.LONG;
+import static baton.tests.Support.await;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import baton.BusyException;
+import baton.Client;
+import baton.InvalidException;
+import baton.JobDeadException;
+import baton.JobInfo;
+import baton.JobPostponedException;
+import baton.JobQueue;
+import baton.JobState;
+import baton.NewJob;
+import baton.NotFoundException;
+import baton.QueuePolicy;
+import baton.junit.BatonExtension;
+import java.io.IOException;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+@ExtendWith(BatonExtension.class)
+class JobFeaturesTest {
+    private record Report(String month, int pages) {}
+
+    private static JobQueue retaining(Client client, String name) {
+        JobQueue queue = client.queue(name);
+        queue.setPolicy(new QueuePolicy().completedRetention(LONG).backoff(Duration.ofMillis(1)));
+        return queue;
+    }
+
+    @Test
+    void aProducerSeesTheProgressAndThenTheOutput(Client client) throws Exception {
+        JobQueue queue = retaining(client, "reports");
+        String id = queue.push(NewJob.json(new Report("May", 0))).id();
+        CompletableFuture<Void> finish = new CompletableFuture<>();
+        queue.work(1, job -> {
+            job.reportProgress(150, "rendering");
+            finish.get();
+            job.setJsonOutput(new Report(job.json(Report.class).month(), 3));
+        });
+        await(() -> queue.job(id).progress().equals(Optional.of(new JobInfo.Progress(100, "rendering"))));
+        finish.complete(null);
+        assertEquals(new Report("May", 3), queue.await(id, LONG).orElseThrow().json(Report.class));
+    }
+
+    @Test
+    void aWaitTellsATimeoutFromAMissingJob(Client client) {
+        JobQueue queue = client.queue("unattended");
+        String id = queue.push("x").id();
+        assertThrows(BusyException.class, () -> queue.await(id, Duration.ofMillis(10)));
+        queue.purge();
+        NotFoundException error = assertThrows(NotFoundException.class, () -> queue.await(id, LONG));
+        assertTrue(error.getMessage().contains("completedRetention"));
+    }
+
+    @Test
+    void aJobsOwnAttemptsOverrideTheWorkers(Client client) {
+        JobQueue queue = retaining(client, "attempts");
+        String id = queue.push(NewJob.of("x").attempts(2)).id();
+        queue.worker().attempts(1).start(job -> {
+            throw new IOException("Boom");
+        });
+        assertEquals(
+                2,
+                assertThrows(JobDeadException.class, () -> queue.await(id, LONG))
+                        .job()
+                        .failures()
+                        .size());
+        assertEquals(
+                List.of(id), queue.jobs(JobState.DEAD, "boom").map(JobInfo::id).toList());
+    }
+
+    @Test
+    void onlyTheAcknowledgedAttemptPushesItsFollowUps(Client client) throws Exception {
+        JobQueue queue = retaining(client, "parent");
+        String id = queue.push(NewJob.of("x").header("traceparent", "t").header("own", "o"))
+                .id();
+        queue.work(1, job -> {
+            job.thenPush("child", "attempt " + job.attempt());
+            if (job.attempt() == 1) {
+                throw new IOException();
+            }
+        });
+        queue.await(id, LONG);
+        List<JobInfo> children = client.queue("child").jobs(JobState.AVAILABLE).toList();
+        assertEquals(
+                List.of(new JobInfo.Ref("child", children.get(0).id())),
+                queue.job(id).followUps());
+        assertEquals(
+                List.of("attempt 2"),
+                children.stream().map(child -> child.payload().text()).toList());
+        assertEquals(Map.of("traceparent", "t"), children.get(0).headers());
+    }
+
+    @Test
+    void aRefusedFollowUpFailsTheJob(Client client) {
+        client.queue("full").setPolicy(new QueuePolicy().capacity(1));
+        client.queue("full").push("x");
+        JobQueue queue = client.queue("overflowing");
+        String id = queue.push("x").id();
+        queue.worker().attempts(1).start(job -> job.thenPush("full", "y"));
+        assertTrue(assertThrows(JobDeadException.class, () -> queue.await(id, LONG))
+                .getMessage()
+                .contains("QueueFullException"));
+    }
+
+    @Test
+    void anOversizedEffectFailsInItsOwnCall(Client client) throws Exception {
+        JobQueue queue = retaining(client, "oversized");
+        String id = queue.push("x").id();
+        queue.worker().attempts(1).start(job -> {
+            assertThrows(InvalidException.class, () -> job.setOutput(new byte[(64 << 10) + 1]));
+            assertThrows(InvalidException.class, () -> job.thenPush("next", "x".repeat(1 << 20)));
+        });
+        assertEquals(Optional.empty(), queue.await(id, LONG));
+    }
+
+    @Test
+    void postponingUsesNoAttempt(Client client) throws Exception {
+        JobQueue queue = client.queue("postponed");
+        String id = queue.push(NewJob.of("x").attempts(1)).id();
+        queue.work(1, job -> {
+            throw new JobPostponedException(LONG);
+        });
+        await(() -> queue.job(id).state() == JobState.DELAYED);
+        assertEquals(0, queue.job(id).attempt());
+    }
+
+    @Test
+    void aDuplicateReplacesTheWaitingJob(Client client) {
+        JobQueue queue = client.queue("replaced");
+        Instant start = Instant.now().plus(LONG);
+        List<String> ids = List.of("old", "new").stream()
+                .map(text -> queue.push(NewJob.of(text).key("k").startAt(start).onDuplicate(NewJob.OnDuplicate.REPLACE))
+                        .id())
+                .toList();
+        JobInfo job = queue.job(ids.get(0));
+        assertEquals(List.of("new", JobState.DELAYED), List.of(job.payload().text(), job.state()));
+    }
+
+    @Test
+    void oneWorkerServesSeveralQueuesThroughItsMiddleware(Client client) throws Exception {
+        BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+        client.worker()
+                .queue("own", 3, job -> seen.add("own handler"))
+                .queue("shared", 1)
+                .middleware((job, next) -> {
+                    seen.add(job.queue());
+                    next.handle(job);
+                })
+                .start(job -> seen.add("shared handler"));
+        client.queue("own").push("x");
+        client.queue("shared").push("x");
+        assertEquals(
+                Set.of(List.of("own", "own handler"), List.of("shared", "shared handler")),
+                Set.of(List.of(seen.take(), seen.take()), List.of(seen.take(), seen.take())));
+    }
+
+    @Test
+    void infoReflectsThePolicyAndThePause(Client client) {
+        JobQueue queue = retaining(client, "managed");
+        queue.replacePolicy(new QueuePolicy().rateLimit(5, LONG));
+        queue.pause();
+        JobQueue.Info info = queue.info();
+        assertEquals(
+                List.of(true, Optional.of(LONG), Optional.empty()),
+                List.of(info.paused(), info.policy().ratePeriod(), info.policy().completedRetention()));
+        queue.resume();
+        assertFalse(queue.info().paused());
+    }
+}
