@@ -1,8 +1,11 @@
 package baton
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"sync"
 	"time"
 )
 
@@ -17,10 +20,18 @@ type Shard struct {
 	// hold has the token, the key and the loss signal. The session does not know it.
 	hold *Hold
 	// ctx ends with a handoff or a loss.
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	// done is closed once the handler has returned and the ownership is released.
-	done chan struct{}
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	released sync.Once
+
+	// The session's mutex guards the remaining fields.
+	// syncedUntil is the deadline from the last sync.
+	syncedUntil instant
+	// stallsAt is when the stall timeout ends, or 0 while none runs.
+	stallsAt     instant
+	stallTimeout time.Duration
+	// fault describes a loss that the server does not know of, so that only a release moves the shard.
+	fault string
 }
 
 // listedShard is the message OwnedShard.
@@ -33,7 +44,7 @@ type listedShard struct {
 
 func newShardLocked(ctx context.Context, s *session, enclosing enclosure, listed listedShard, deadline instant) *Shard {
 	hold := &Hold{name: listed.Shard, token: listed.Token, key: listed.Key}
-	shard := &Shard{hold: hold, done: make(chan struct{})}
+	shard := &Shard{hold: hold, syncedUntil: deadline}
 	hold.hold, hold.expiry, hold.expireLocked = hold, deadline, shard.expireLocked
 	hold.initLocked(ctx, s, enclosing)
 	shard.ctx, shard.cancel = context.WithCancelCause(hold.ctx)
@@ -62,6 +73,13 @@ func (s *Shard) Check() error {
 // TimeLeft returns the time until the ownership is lost unless it is extended, like [Hold.TimeLeft].
 func (s *Shard) TimeLeft() time.Duration { return s.hold.timeLeft() }
 
+// Heartbeat reports progress, which restarts the worker's [ShardWorker.StallTimeout]. It does no IO.
+func (s *Shard) Heartbeat() {
+	s.hold.lockOwn()
+	defer s.hold.s.unlock()
+	s.restartStallTimeoutLocked()
+}
+
 // Put is [Shard.Write] with one [PutOp].
 func (s *Shard) Put(ctx context.Context, key string, value []byte) error {
 	return s.Write(ctx, PutOp(key, value))
@@ -73,12 +91,65 @@ func (s *Shard) Delete(ctx context.Context, key string) error { return s.Write(c
 // Write is a fenced write, like [Hold.Write]. During a handoff, pass [Shard.Ownership] as the context.
 func (s *Shard) Write(ctx context.Context, ops ...Op) error { return s.hold.Write(ctx, ops...) }
 
-// expireLocked loses the ownership if its session has ended or its deadline has passed.
+// expireLocked loses the ownership if its session has ended or one of its deadlines has passed.
 func (s *Shard) expireLocked() {
-	if loss, ended := context.Cause(s.hold.s.ctx).(*Error); ended {
+	switch loss, ended := context.Cause(s.hold.s.ctx).(*Error); {
+	case ended:
 		s.hold.loseLocked(loss)
-	} else if s.hold.expiry.remaining() <= 0 {
-		s.hold.loseLocked(lostError(LossRenewalFailed, "the ownership was not extended before its deadline"))
+	case s.hold.ended != nil, s.hold.expiry.remaining() > 0:
+	case s.hold.expiry == s.stallsAt:
+		s.faultLocked(LossTimeLimit, fmt.Sprintf("the handler sent no heartbeat for %v", s.stallTimeout))
+	default:
+		s.faultLocked(LossRenewalFailed, "the ownership was not extended before its deadline")
+	}
+}
+
+func (s *Shard) faultLocked(code LossCode, message string) {
+	s.fault = message
+	s.hold.loseLocked(lostError(code, message))
+}
+
+func (s *Shard) ownFault() string {
+	s.hold.lockOwn()
+	defer s.hold.s.unlock()
+	return s.fault
+}
+
+// extendLocked applies the deadline of a sync. An ownership whose deadline has passed is never revived.
+func (s *Shard) extendLocked(deadline instant) {
+	s.expireLocked()
+	s.syncedUntil = max(s.syncedUntil, deadline)
+	s.updateExpiryLocked()
+}
+
+func (s *Shard) updateExpiryLocked() {
+	s.hold.expiry = min(s.syncedUntil, cmp.Or(s.stallsAt, s.syncedUntil))
+}
+
+func (s *Shard) restartStallTimeoutLocked() {
+	if s.stallsAt = 0; s.stallTimeout > 0 {
+		s.stallsAt = now().add(s.stallTimeout)
+	}
+	s.updateExpiryLocked()
+}
+
+// setStallTimeout starts the stall timeout, or ends it if timeout is 0.
+func (s *Shard) setStallTimeout(timeout time.Duration) {
+	s.hold.lockOwn()
+	defer s.hold.s.unlock()
+	s.stallTimeout = timeout
+	s.restartStallTimeoutLocked()
+}
+
+// enforceStallTimeout signals a stall on time. It returns once the ownership or the timeout has ended.
+func (s *Shard) enforceStallTimeout() {
+	for {
+		s.hold.lockOwn()
+		stallsAt := s.stallsAt
+		s.hold.s.unlock()
+		if stallsAt == 0 || !sleepUntil(s.hold.ctx, stallsAt) {
+			return
+		}
 	}
 }
 

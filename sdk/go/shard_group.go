@@ -98,6 +98,15 @@ type ShardGroupInfo struct {
 	Workers []ShardWorkerInfo
 	// Unowned is the number of shards without an owner.
 	Unowned int
+	// Failures lists the recent failures that keep shards away from workers, ordered by worker.
+	Failures []ShardFailure
+}
+
+// ShardFailure is a worker's recent failure to work on a shard.
+type ShardFailure struct {
+	Shard, Worker, Error string
+	// Count is the number of consecutive failures.
+	Count int
 }
 
 // ShardWorkerInfo is a worker and its status.
@@ -123,13 +132,14 @@ func (g *ShardGroup) Info(ctx context.Context) (ShardGroupInfo, error) {
 			Shards   int
 			Draining bool
 		}
-		Unowned int
+		Unowned  int
+		Failures []ShardFailure
 	}
 	r.Config.Drain = 30_000
 	if err := g.c.t.read(ctx, "/v1/shards/get", object{"group": g.name}, &r); err != nil {
 		return ShardGroupInfo{}, err
 	}
-	info := ShardGroupInfo{r.Config.Count, r.Config.Names, fromMillis(r.Config.Drain), fromMillis(r.Config.Rejoin), nil, r.Unowned}
+	info := ShardGroupInfo{r.Config.Count, r.Config.Names, fromMillis(r.Config.Drain), fromMillis(r.Config.Rejoin), nil, r.Unowned, r.Failures}
 	for _, w := range r.Workers {
 		w.Worker.Weight = cmp.Or(w.Worker.Weight, 1)
 		info.Workers = append(info.Workers, ShardWorkerInfo{w.Worker, w.Session != "", w.Draining, w.Shards})

@@ -1,8 +1,10 @@
 package baton
 
 import (
+	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 )
 
 // shardReleaseBatch is the maximum number of shards that one call releases.
@@ -26,6 +28,8 @@ type shardTerm struct {
 	extended chan struct{}
 	// releasing makes concurrent releases share a call.
 	releasing sync.Mutex
+	// tracksFailures is set if the server records failures, and backs off before it grants a failed shard again.
+	tracksFailures atomic.Bool
 
 	// The session's mutex guards these fields.
 	// listed includes finished ownerships, which must not start again while the server lists them.
@@ -36,21 +40,23 @@ type shardTerm struct {
 	left bool
 	// unfinished counts the ownerships that are not released yet.
 	unfinished int
-	unreleased []object
+	// unreleased groups the pending releases by the error to report, which is empty for a handoff.
+	unreleased map[string][]object
 }
 
 type shardSyncResponse struct {
-	Shards    []listedShard
-	Version   uint64 `json:",string"`
-	Unchanged bool
-	IsMember  bool  `json:"is_member"`
-	Safe      int64 `json:"safe_ms"`
+	Shards        []listedShard
+	Version       uint64 `json:",string"`
+	Unchanged     bool
+	IsMember      bool  `json:"is_member"`
+	Safe          int64 `json:"safe_ms"`
+	HasJobOptions bool  `json:"has_job_options"`
 }
 
 // serveTerm returns once the worker has left or the session has ended, and all handlers have returned.
 func (w *shardRunner) serveTerm(membership *Hold) {
 	s := membership.s
-	t := &shardTerm{w: w, s: s, membership: membership, extended: make(chan struct{}, 1)}
+	t := &shardTerm{w: w, s: s, membership: membership, extended: make(chan struct{}, 1), unreleased: map[string][]object{}}
 	// A lost session must not be closed under the handlers.
 	s.lock()
 	s.users++
@@ -142,6 +148,7 @@ func (t *shardTerm) sync() error {
 			return nil
 		case err == nil:
 			body["version"], failures = response.Version, 0
+			t.tracksFailures.Store(response.HasJobOptions)
 			t.apply(response, sent.add(fromMillis(response.Safe)))
 		case isShardErrorFinal(err):
 			return err
@@ -179,9 +186,7 @@ func (t *shardTerm) apply(response shardSyncResponse, deadline instant) {
 		t.listed = listed
 	}
 	for _, shard := range t.listed {
-		// An ownership whose deadline has passed is never revived.
-		shard.expireLocked()
-		shard.hold.expiry = max(shard.hold.expiry, deadline)
+		shard.extendLocked(deadline)
 	}
 	t.deadline = max(t.deadline, deadline)
 	notify(t.extended)
@@ -191,42 +196,51 @@ func (t *shardTerm) apply(response shardSyncResponse, deadline instant) {
 
 func (t *shardTerm) startLocked(shard *Shard) {
 	t.unfinished++
-	previous := t.w.enqueue(shard)
 	t.handlers.Add(1)
 	go func() {
 		defer t.handlers.Done()
-		defer t.finish(shard)
-		defer t.release(shard)
-		if previous != nil {
-			<-previous.done
-		}
-		t.w.handle(shard)
+		defer t.finish()
+		t.own(shard)
 	}()
 }
 
-func (t *shardTerm) finish(shard *Shard) {
-	t.w.dequeue(shard)
+func (t *shardTerm) finish() {
 	t.s.lock()
 	defer t.s.unlock()
 	t.unfinished--
 	t.stopIfDoneLocked()
 }
 
-// release ends an ownership, and retries for as long as the session lives.
-func (t *shardTerm) release(shard *Shard) {
-	_ = shard.hold.finish(lostError(LossReleased, "the shard has been released"))
+// release ends an ownership once. failure is the reason that the worker gives the shard up, or "".
+func (t *shardTerm) release(shard *Shard, failure string) {
+	shard.released.Do(func() {
+		_ = shard.hold.finish(lostError(LossReleased, "the shard has been released"))
+		if failure = cmp.Or(failure, shard.ownFault()); !t.tracksFailures.Load() {
+			failure = ""
+		}
+		t.sendRelease(shard, failure)
+	})
+}
+
+// sendRelease retries for as long as the session lives. Concurrent releases with the same failure share a call.
+func (t *shardTerm) sendRelease(shard *Shard, failure string) {
 	t.s.lock()
-	t.unreleased = append(t.unreleased, object{"shard": shard.ID(), "fencing_token": shard.Token()})
+	t.unreleased[failure] = append(t.unreleased[failure], object{"shard": shard.ID(), "fencing_token": shard.Token()})
 	t.s.unlock()
 
 	t.releasing.Lock()
 	defer t.releasing.Unlock()
 	t.s.lock()
-	size := min(len(t.unreleased), shardReleaseBatch)
-	batch := t.unreleased[:size]
-	t.unreleased = t.unreleased[size:]
+	pending := t.unreleased[failure]
+	size := min(len(pending), shardReleaseBatch)
+	if t.unreleased[failure] = pending[size:]; size == len(pending) {
+		delete(t.unreleased, failure)
+	}
 	t.s.unlock()
-	req := request{path: "/v1/shards/release", body: object{"group": t.w.g.name, "session": t.s.id, "shards": batch}}
+	req := request{path: "/v1/shards/release", body: object{"group": t.w.g.name, "session": t.s.id, "shards": pending[:size]}}
+	if failure != "" {
+		req.body["error"] = failure
+	}
 	for failures := 0; size > 0 && t.s.alive(); failures++ {
 		err := t.s.deliver(req, nil)
 		if err == nil || !t.s.alive() {

@@ -2,6 +2,7 @@ package baton_test
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -147,6 +148,41 @@ func TestShardHandlerRestartsAfterAPanicAndAFailedRelease(t *testing.T) {
 	equal(t, receive(t, tokens) > first, true)
 }
 
+func awaitShardFailure(ctx context.Context, t *testing.T, group *baton.ShardGroup, worker, text string) {
+	t.Helper()
+	eventually(t, "the group lists the failure", func() bool {
+		return slices.ContainsFunc(must(group.Info(ctx))(t).Failures, func(f baton.ShardFailure) bool { return f.Worker == worker && f.Error == text })
+	})
+}
+
+func TestFailingShardHandlers(t *testing.T) {
+	ctx, s := start(t)
+	t.Run("a shard leaves the worker whose handler panics", func(t *testing.T) {
+		group := s.Client.Shards("panics")
+		must(group.Configure(ctx, baton.ShardCount(1)))(t)
+		async(func() error {
+			return group.Run(ctx, baton.ShardWorker{ID: "bad"}, func(context.Context, *baton.Shard) error { panic("broken \xff") })
+		})
+		awaitShardFailure(ctx, t, group, "bad", "panic: broken ?")
+		receive(t, runShards(ctx, t, s.Client.Shards("panics"), baton.ShardWorker{}).shards)
+	})
+	t.Run("a hung handler loses its shard and does not block the next grant", func(t *testing.T) {
+		group := s.Client.Shards("hangs", baton.ShardCount(1))
+		p := runShards(ctx, t, group, baton.ShardWorker{ID: "a", StallTimeout: 100 * time.Millisecond})
+		awaitShardLoss(t, receive(t, p.shards), baton.LossTimeLimit)
+		awaitShardFailure(ctx, t, group, "a", "the handler of an earlier ownership is still running")
+		equal(t, len(p.shards), 0)
+	})
+	t.Run("a heartbeat restarts the stall timeout", func(t *testing.T) {
+		shard := receive(t, runShards(ctx, t, s.Client.Shards("beats", baton.ShardCount(1)), baton.ShardWorker{StallTimeout: 3 * time.Second}).shards)
+		eventually(t, "the time left grows", func() bool {
+			before := shard.TimeLeft()
+			shard.Heartbeat()
+			return shard.TimeLeft() > before
+		})
+	})
+}
+
 func TestShardWorkerEndsWhenItIsReplaced(t *testing.T) {
 	ctx, s := start(t)
 	options, worker := baton.Options{Endpoints: []string{s.Endpoint}}, baton.ShardWorker{ID: "a"}
@@ -170,6 +206,7 @@ func TestShardWorkerRefusesBadArguments(t *testing.T) {
 	is(t, run(baton.ShardWorker{}, baton.ShardCount(0)), baton.ErrInvalid)
 	is(t, run(baton.ShardWorker{}, baton.ShardCount(20_001)), baton.ErrInvalid)
 	is(t, run(baton.ShardWorker{}, baton.ShardCount(1), baton.DrainTimeout(-time.Second)), baton.ErrInvalid)
+	is(t, run(baton.ShardWorker{StallTimeout: 60}, baton.ShardCount(1)), baton.ErrInvalid)
 	is(t, run(baton.ShardWorker{Weight: -1}, baton.ShardCount(1)), baton.ErrInvalid)
 }
 

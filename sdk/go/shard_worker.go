@@ -4,16 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"log/slog"
 	"sync"
 	"time"
-)
-
-// The backoff before the release of a shard whose handler has returned without being asked to.
-const (
-	restartDelayMin = 500 * time.Millisecond
-	restartDelayMax = 30 * time.Second
 )
 
 // ShardWorker describes a worker of a shard group. The zero value is valid.
@@ -25,6 +18,9 @@ type ShardWorker struct {
 	Address string
 	// Weight is the worker's share of the shards, relative to the others. Default: 1.
 	Weight int
+	// StallTimeout is how long a handler may run without calling [Shard.Heartbeat]. Its ownership is then lost with
+	// [LossTimeLimit], and the shard moves. Default: unlimited. [ShardGroup.Info] does not report it.
+	StallTimeout time.Duration
 }
 
 // shardWorkers has the client, the group and the ID of each running worker.
@@ -43,20 +39,25 @@ type shardRunner struct {
 
 	mu  sync.Mutex
 	err error
-	// latest has the last ownership of each shard, which its successor waits for.
-	latest        map[string]*Shard
+	// running has a channel for each shard whose handler runs, which is closed when that handler returns.
+	running       map[string]chan struct{}
 	restartDelays map[string]time.Duration
 }
 
 // Run joins the group and calls handler in a goroutine for each shard that the worker owns. The handler's context is
 // cancelled by a handoff or a loss, and the shard is released once the handler has returned. A handler that returns or
-// panics without being asked to is logged, and its shard is granted again after a backoff.
+// panics without being asked to is logged and reported to the server, which moves the shard to another worker if it can.
 //
 // Run outlasts outages and session losses. When ctx ends or the client is closed, it hands off all shards and returns nil.
 // It fails with [ErrLost] if another worker with the same ID has replaced this one, or if ctx carries a hold that is lost.
 func (g *ShardGroup) Run(ctx context.Context, worker ShardWorker, handler func(context.Context, *Shard) error) error {
 	if handler == nil {
 		return newError(ErrInvalid, "the handler of shard group %q must not be nil", g.name)
+	}
+	if worker.StallTimeout != 0 {
+		if err := checkDuration("StallTimeout", worker.StallTimeout); err != nil {
+			return err
+		}
 	}
 	ctx, end, err := g.c.beginLoop(ctx, &activity{})
 	if err != nil {
@@ -71,7 +72,7 @@ func (g *ShardGroup) Run(ctx context.Context, worker ShardWorker, handler func(c
 	}
 	defer shardWorkers.Delete(identity)
 
-	w := &shardRunner{g: g, worker: worker, handler: handler, latest: map[string]*Shard{}, restartDelays: map[string]time.Duration{}}
+	w := &shardRunner{g: g, worker: worker, handler: handler, running: map[string]chan struct{}{}, restartDelays: map[string]time.Duration{}}
 	w.enclosing = enclosureOf(ctx)
 	w.log = g.c.t.log.With("shard_group", g.name, "worker", worker.ID)
 	w.ctx, w.cancel = context.WithCancel(ctx)
@@ -131,62 +132,4 @@ func (w *shardRunner) join() *Hold {
 		}
 	}
 	return nil
-}
-
-// enqueue returns the ownership whose handler must return before this one's starts, or nil.
-func (w *shardRunner) enqueue(shard *Shard) (previous *Shard) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	previous, w.latest[shard.ID()] = w.latest[shard.ID()], shard
-	return previous
-}
-
-func (w *shardRunner) dequeue(shard *Shard) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.latest[shard.ID()] == shard {
-		delete(w.latest, shard.ID())
-	}
-	close(shard.done)
-}
-
-// handle runs the handler, and backs off if it ends without being asked to.
-func (w *shardRunner) handle(shard *Shard) {
-	work := &activity{kind: "shard", name: w.g.name + "/" + shard.ID(), owned: &shard.hold.ownership, goroutine: goroutineID()}
-	if shard.Check() != nil || w.ctx.Err() != nil || !w.g.c.activities.begin(work) {
-		<-shard.ctx.Done()
-		return
-	}
-	defer w.g.c.activities.end(work)
-	began := now()
-	err := errors.New("the handler has exited its goroutine")
-	defer func() {
-		if value := recover(); value != nil {
-			err = crashError(value)
-		}
-		asked := shard.Check()
-		if errors.Is(asked, ErrLost) {
-			w.log.Warn("baton: a shard is lost", "shard", shard.ID(), "error", asked)
-		}
-		expected := err == nil || errors.Is(err, ErrHandoff) || errors.Is(err, ErrLost) || errors.Is(err, context.Canceled)
-		if asked == nil || !expected {
-			w.log.Warn("baton: a shard's handler has ended unexpectedly", "shard", shard.ID(), "error", err)
-		}
-		sleep(shard.ctx, w.restartDelay(shard.ID(), asked != nil, time.Duration(now()-began)))
-	}()
-	err = w.handler(shard.ctx, shard)
-}
-
-// restartDelay doubles while the handler of a shard keeps ending early.
-func (w *shardRunner) restartDelay(shard string, asked bool, ran time.Duration) time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if asked || ran >= restartDelayMax {
-		delete(w.restartDelays, shard)
-	}
-	if asked {
-		return 0
-	}
-	w.restartDelays[shard] = min(max(2*w.restartDelays[shard], restartDelayMin), restartDelayMax)
-	return w.restartDelays[shard]
 }
