@@ -96,10 +96,13 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 	if a.timeLimit > 0 {
 		defer a.enforceTimeLimit(a.interrupt)()
 	}
+	if job.Headers == nil {
+		job.Headers = map[string]string{}
+	}
 	result = a.source.handler(a.ctx, &Job[[]byte]{
 		Payload: job.content(), Queue: a.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
 		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(a.source), a.source.policy.Load().Attempts),
-		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), Headers: job.Headers, claim: a.claim,
+		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), headers: &job.Headers, claim: a.claim,
 	})
 }
 

@@ -44,7 +44,7 @@ func (j *Job[T]) ThenPush(ctx context.Context, queue string, payload any, option
 	}
 	// The caller may reuse its buffer before the acknowledgement.
 	job["data"] = bytes.Clone(job["data"].([]byte))
-	inheritTrace(headersOf(job), j.Headers)
+	inheritTrace(headersOf(job), j.Headers())
 	followUp := object{"queue": queue, "job": job}
 	if err := checkText("follow-up", followUp); err != nil {
 		return err

@@ -37,9 +37,9 @@ func TestFollowUps(t *testing.T) {
 		ok(t, a.ThenPush(ctx, "", "own trace", baton.Header("traceparent", "own")))
 		a.result <- nil
 		a = receive(t, w.attempts)
-		equal(t, a.Headers, map[string]string{"traceparent": "p", "tracestate": "s", "baggage": "b"})
+		equal(t, a.Headers(), map[string]string{"traceparent": "p", "tracestate": "s", "baggage": "b"})
 		a.result <- nil
-		equal(t, receive(t, w.attempts).Headers, map[string]string{"traceparent": "own", "baggage": "b"})
+		equal(t, receive(t, w.attempts).Headers(), map[string]string{"traceparent": "own", "baggage": "b"})
 	})
 	run("a full queue fails the attempt", func(ctx context.Context, t *testing.T, q queueFixture) {
 		full := q.server.Client.Queue(q.name + "-full")

@@ -29,10 +29,19 @@ type Job[T any] struct {
 	// EnqueuedAt is when the job was pushed. For the job of a [Schedule] it is the tick, however late the job runs. It is zero
 	// if the producer did not record the time.
 	EnqueuedAt time.Time
-	// Headers has the values of [Header] and of the push middleware. It is nil if there are none.
-	Headers map[string]string
 
-	claim *claim
+	// headers is a pointer, so that a Job is comparable if T is.
+	headers *map[string]string
+	claim   *claim
+}
+
+// Headers returns the values of [Header] and of the push middleware. The map is never nil, and every call returns the same
+// one, so middleware or a test that has constructed the Job can add to it.
+func (j *Job[T]) Headers() map[string]string {
+	if j.headers == nil {
+		j.headers = &map[string]string{}
+	}
+	return *j.headers
 }
 
 // Check returns an error that matches [ErrLost] if the handler should stop: after a loss of the claim, the time limit, or

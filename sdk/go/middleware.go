@@ -11,9 +11,10 @@ type Handler func(context.Context, *Job[[]byte]) error
 // NewHandler returns a [Handler] that decodes the payload for handler. A payload that cannot be decoded is dead-lettered.
 func NewHandler[T any](handler func(context.Context, *Job[T]) error) Handler {
 	return func(ctx context.Context, raw *Job[[]byte]) error {
+		headers := raw.Headers()
 		job := &Job[T]{
 			Queue: raw.Queue, ID: raw.ID, Token: raw.Token, Attempt: raw.Attempt, MaxAttempts: raw.MaxAttempts, LastError: raw.LastError,
-			Group: raw.Group, Key: raw.Key, EnqueuedAt: raw.EnqueuedAt, Headers: raw.Headers, claim: raw.claim,
+			Group: raw.Group, Key: raw.Key, EnqueuedAt: raw.EnqueuedAt, headers: &headers, claim: raw.claim,
 		}
 		if err := decodeContent("payload", raw.Payload, &job.Payload); err != nil {
 			return Permanent(err)

@@ -21,7 +21,7 @@ func TestMiddleware(t *testing.T) {
 		must(c.Queue(q.name).PushMany(ctx, []baton.NewJob{{Payload: "1", Options: shared}, {Payload: "2", Options: shared}}))(t)
 		w := startWorker[string](ctx, t, q.Queue, baton.Concurrency(2))
 		for range 2 {
-			equal(t, receive(t, w.attempts).Headers, map[string]string{"path": "/" + q.name, "tenant": "a"})
+			equal(t, receive(t, w.attempts).Headers(), map[string]string{"path": "/" + q.name, "tenant": "a"})
 		}
 	})
 	run("an error of push middleware aborts the push", func(ctx context.Context, t *testing.T, q queueFixture) {
@@ -48,4 +48,13 @@ func TestMiddleware(t *testing.T) {
 		w := startWorker[int](ctx, t, q.Queue, baton.Use(appendDigit('2'), appendDigit('3')), baton.Use(appendDigit('4')))
 		equal(t, receive(t, w.attempts).Payload, 1234)
 	})
+}
+
+func TestAConstructedJobTakesHeadersAndIsComparable(t *testing.T) {
+	raw := &baton.Job[[]byte]{}
+	raw.Headers()["tenant"] = "a"
+	ok(t, baton.NewHandler(func(_ context.Context, job *textJob) error {
+		equal(t, map[textJob]string{*job: job.Headers()["tenant"]}[*job], "a")
+		return nil
+	})(t.Context(), raw))
 }

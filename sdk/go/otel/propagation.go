@@ -33,7 +33,7 @@ func Trace(tracers trace.TracerProvider) baton.Middleware {
 	tracer := tracers.Tracer("baton")
 	return func(next baton.Handler) baton.Handler {
 		return func(ctx context.Context, job *baton.Job[[]byte]) error {
-			ctx = w3c.Extract(ctx, propagation.MapCarrier(job.Headers))
+			ctx = w3c.Extract(ctx, propagation.MapCarrier(job.Headers()))
 			ctx, span := tracer.Start(ctx, "process "+job.Queue, trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(
 				attribute.String("messaging.system", "baton"),
 				attribute.String("messaging.operation.type", "process"),
