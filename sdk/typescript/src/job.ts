@@ -1,9 +1,9 @@
 // Jobs as handlers and operators see them.
 
-import { Invalid, Lost, messageOf } from "./errors.js";
+import type { Terms } from "./attempt.js";
+import type { Claim } from "./claim.js";
+import { Invalid, messageOf } from "./errors.js";
 import type { Value } from "./kv.js";
-import type { Session, TrackedClaim } from "./session.js";
-import { Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import * as wire from "./wire.js";
 
@@ -75,64 +75,22 @@ export class JobInfo<T> {
   }
 }
 
-/** @internal A claim on a job, until its handler has returned. */
-export class Claim extends Tenure implements TrackedClaim {
-  override readonly isHandler = true;
-  readonly id: string;
-  readonly token: bigint;
-  /** Tells the handler to stop: on a loss, or after the grace period of a stopping worker. */
-  readonly stop = new AbortController();
-  readonly results: object[] = [];
-
-  constructor(
-    session: Session,
-    readonly queue: string,
-    job: wire.Job,
-  ) {
-    super(session);
-    this.id = job.id ?? "";
-    this.token = wire.int64(job.fencing_token);
-    session.addClaim(this);
-  }
-
-  /** Records that the handler starts, and with it the time limit. */
-  begin(timeLimit: number): void {
-    this.limitTo(timeLimit, () => this.lose(new Lost("TIME_LIMIT", `job ${this.id} exceeded its time limit of ${timeLimit} ms`)));
-  }
-
-  get description(): string {
-    return `job ${this.id} of queue ${validate.show(this.queue)}`;
-  }
-
-  loss(): Lost | undefined {
-    return this.refresh() ?? (this.isEnded ? new Lost("CLAIM_ENDED", `the handler of job ${this.id} has returned`) : undefined);
-  }
-
-  /** Asks the handler to give up. The claim stays valid, so the handler may still finish the job. */
-  dismiss(error: Lost): void {
-    this.stop.abort(error);
-  }
-
-  /** Records that the handler has returned, and returns the loss if there was one. */
-  finish(): Lost | undefined {
-    this.end();
-    return this.refresh();
-  }
-}
-
 /** A claimed job. Delivery is at least once. */
 export class Job<T> extends JobInfo<T> {
   /** Fencing token of the claim. */
   readonly token: bigint;
   /** Aborts with `Lost` after a loss, the time limit, or a stopping worker's grace period. Throw to give up. */
   readonly signal: AbortSignal;
+  /** Attempts after which the job is dead-lettered: its own limit, or else that of the worker or the queue's policy. */
+  readonly maxAttempts: number;
   readonly #claim: Claim;
 
   /** @internal */
-  constructor(job: wire.Job, encoding: Encoding, claim: Claim) {
+  constructor(job: wire.Job, encoding: Encoding, claim: Claim, terms: Terms) {
     super(job, encoding);
     this.token = claim.token;
     this.signal = claim.stop.signal;
+    this.maxAttempts = job.max_attempts || terms.maxAttempts;
     this.#claim = claim;
   }
 

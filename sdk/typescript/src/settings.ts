@@ -10,6 +10,8 @@ import * as validate from "./validate.js";
 /** Receives the problems that background work cannot throw to a caller. `console` and most logging libraries fit. */
 export interface Logger {
   warn(message: string): void;
+  /** Receives expected events, such as a running job that an operator has cancelled. */
+  info?(message: string): void;
 }
 
 /** Options of a client. An unset option is read from the environment. Durations are in milliseconds. */
@@ -46,7 +48,7 @@ export interface ClientOptions {
   stopMargin?: number | undefined;
   /** Observers for metrics and tracing, called in order. */
   hooks?: readonly Hook[] | undefined;
-  /** Default: `console`. */
+  /** Default: `console.warn` for warnings, and nothing else. */
   logger?: Logger | undefined;
 }
 
@@ -70,6 +72,7 @@ export interface Settings {
   stopMargin: number;
   hooks: readonly Hook[];
   warn: (message: string) => void;
+  info: (message: string) => void;
 }
 
 const PREFIXES = ["BATON_", "BATONCTL_", "ETCDCTL_"];
@@ -101,7 +104,12 @@ export function resolveSettings(given: ClientOptions): Settings {
   const hasTlsSettings = tls.cacert !== undefined || tls.cert !== undefined || tls.skipVerify;
   const isTls = !(variable("INSECURE_TRANSPORT", parseFlag) ?? !hasTlsSettings);
   const token = resolveToken(given);
-  const logger = given.logger ?? console;
+  // `console.info` would write to the application's standard output.
+  const logger: Logger = given.logger ?? { warn: (message) => console.warn(message) };
+  const log = (level: keyof Logger) => (message: string) => {
+    // A logger that throws or rejects must not end the renewals, or the process.
+    new Promise((resolve) => resolve(logger[level]?.(`baton: ${message}`))).catch(() => undefined);
+  };
   const ttl = given.ttl ?? variable("TTL", parseDuration, ["BATON_"]) ?? 10_000;
   const stopMargin = given.stopMargin ?? variable("STOP_MARGIN", parseDurationOrZero, ["BATON_"]) ?? 0;
   if (stopMargin > ttl / 2) {
@@ -120,10 +128,8 @@ export function resolveSettings(given: ClientOptions): Settings {
     closeTimeout: given.closeTimeout ?? variable("CLOSE_TIMEOUT", parseDurationOrZero, ["BATON_"]) ?? 30_000,
     stopMargin,
     hooks: [...(given.hooks ?? [])],
-    warn: (message) => {
-      // A logger that throws or rejects must not end the renewals, or the process.
-      new Promise((resolve) => resolve(logger.warn(`baton: ${message}`))).catch(() => undefined);
-    },
+    warn: log("warn"),
+    info: log("info"),
   };
 }
 

@@ -51,6 +51,22 @@ export interface Job extends Content {
   group?: string;
   key?: string;
   enqueued_ms?: string;
+  max_attempts?: number;
+  time_limit_ms?: number;
+  isolated?: boolean;
+}
+
+export interface JobInfo {
+  job?: Job;
+  time_left_ms?: string;
+}
+
+/** The server truncates errors and progress messages to this many characters. */
+const DISPLAY_TEXT_MAX = 1000;
+
+/** Shortens a text to at least `max` characters, and replaces its lone surrogates, which the server would reject. */
+export function displayText(text: string, max = DISPLAY_TEXT_MAX): string {
+  return Buffer.from(text.slice(0, 2 * max)).toString();
 }
 
 export function int64(value: string | undefined): bigint {

@@ -2,32 +2,31 @@
 
 import { randomUUID } from "node:crypto";
 
-import { after, Deferred, isAborted, onAbort, race, sleep } from "./async.js";
+import { after, Deferred, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
+import { Attempt, START_WITHIN, type Host, type Source, type Terms } from "./attempt.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { hasReason, isPermanent, Lost, messageOf, OutcomeUnknown } from "./errors.js";
-import { observe, type Outcome } from "./hooks.js";
-import { Claim, Job, JobFailed, type Encoding } from "./job.js";
+import { Invalid, isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
+import type { Encoding, Job } from "./job.js";
 import { paced } from "./pacing.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
 import { onTermination } from "./termination.js";
+import { ATTEMPT_TIMEOUT } from "./transport.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
 const NEXT_PATH = "/v1/queue/next";
 const POLL_WAIT = 20_000;
 const BATCH_MAX = 60;
-/** Time within which the jobs of a batch must start. The rest are returned, so that other workers can run them. */
-const START_WITHIN = 1000;
 const DEFAULT_ATTEMPTS = 25;
 const DEFAULT_GRACE = 30_000;
 /** Leaves time to return the jobs before Kubernetes, by default, kills the process after 30 s. */
 const DEFAULT_TERMINATION_GRACE = 25_000;
 /** Time for a handler to give up after the grace period, and for its job to be returned, before `close` times out. */
 const GIVE_UP_TIMEOUT = 1000;
-/** The server truncates a failure reason to this many characters. */
-const REASON_MAX = 1000;
+/** Time for delivering an outcome after the grace period, which allows for one failover. */
+const LAST_DELIVERY_TIMEOUT = 2 * ATTEMPT_TIMEOUT;
 
 /** Processes a job. Returning acknowledges the job, and throwing fails it. */
 export type Handler<T> = (job: Job<T>) => unknown;
@@ -37,7 +36,7 @@ export interface WorkerOptions<T = unknown> {
   concurrency?: number | undefined;
   /** Attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25. */
   attempts?: number | undefined;
-  /** Time in milliseconds after which a job's signal aborts and the attempt fails. Default: that of the queue's policy, or none. */
+  /** Time in milliseconds after which a job's signal aborts and the attempt fails, even if the handler goes on. Default: that of the queue's policy, or none. */
   timeLimit?: number | undefined;
   /** Time in milliseconds that a stopping worker gives its handlers before it aborts their signals. Default: 30 s, or 25 s with `handleSignals`. */
   grace?: number | undefined;
@@ -52,38 +51,32 @@ export interface WorkerOptions<T = unknown> {
   onError?: ((error: unknown, job?: Job<T>) => unknown) | undefined;
 }
 
-/** A job that the worker has claimed. */
-interface Claimed {
-  message: wire.Job;
-  claim: Claim;
-}
-
 interface NextResponse {
   jobs?: wire.Job[];
   policy?: { attempts?: number; time_limit_ms?: number };
+  has_job_options?: boolean;
 }
 
 /** Processes the jobs of a queue until it is stopped. It survives outages and session loss, and keeps the process alive. */
 export class Worker<T = unknown> implements AsyncDisposable {
   readonly #core: Core;
-  readonly #queue: string;
-  readonly #encoding: Encoding;
-  readonly #handler: Handler<T>;
+  readonly #host: Host;
+  readonly #source: Source;
   readonly #options: WorkerOptions<T>;
   readonly #stopping = new AbortController();
   readonly #graceOver = new AbortController();
   /** Aborts when the worker no longer waits for its handlers. */
   readonly #abandoned = new AbortController();
   readonly #graceTimers: (() => void)[] = [];
-  readonly #running = new Set<Promise<void>>();
-  /** The outcomes that are being reported. */
-  readonly #settling = new Set<Promise<unknown>>();
+  /** The attempts that occupy a slot, each with the promise that frees it. */
+  readonly #running = new Map<Attempt, Promise<void>>();
   readonly #claims = new WeakSet<Tenure>();
   readonly #enclosing = enclosing();
   readonly #done: Promise<void>;
   #grace: number;
   #slotFreed = new Deferred();
-  #policy: NextResponse["policy"];
+  /** Undefined until a response has had the queue's policy. */
+  #terms: Terms | undefined;
   /** Number of jobs that can start in time, judging by the previous batch. */
   #batchMax = BATCH_MAX;
   #isTerminating = false;
@@ -103,9 +96,16 @@ export class Worker<T = unknown> implements AsyncDisposable {
     });
     core.closing.throwIfAborted();
     this.#core = core;
-    this.#queue = queue;
-    this.#encoding = encoding;
-    this.#handler = handler;
+    this.#source = { queue, encoding, handler: handler as Handler<unknown> };
+    this.#host = {
+      core,
+      enclosing: this.#enclosing,
+      stopping: this.#stopping.signal,
+      graceOver: this.#graceOver.signal,
+      abandoned: this.#abandoned.signal,
+      deliver: (path, body, signals) => this.#deliver(path, body, signals),
+      report: (error, job, log) => this.#report(error, job as Job<T>, log),
+    };
     this.#options = { ...options };
     this.#grace = options.grace ?? (options.handleSignals ? DEFAULT_TERMINATION_GRACE : DEFAULT_GRACE);
     const stopTimeout = (): number => this.#grace + GIVE_UP_TIMEOUT;
@@ -173,7 +173,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     } finally {
       unsubscribe();
       this.#beginStop();
-      await Promise.all(this.#running);
+      await Promise.all(this.#running.values());
       this.#isDone = true;
       restoreSignals?.();
       this.#graceTimers.forEach((cancel) => cancel());
@@ -194,177 +194,127 @@ export class Worker<T = unknown> implements AsyncDisposable {
       return;
     }
     const session = await this.#core.sessions.current(signals, this.#core.settings.commandTimeout);
-    // The first claim already depends on whether the policy limits the attempts.
-    const body = { queue: this.#queue, session: session.id, client_renews: true, most: 0 };
-    this.#policy ??= (await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals })).policy ?? {};
-    const claim = (message: wire.Job): Claimed => ({ message, claim: new Claim(session, this.#queue, message) });
-    const batch = await session.trackPoll(this.#poll(session, Math.min(free, this.#batchMax)).then((jobs) => jobs.map(claim)));
-    if (batch.length > 0) await this.#startBatch(session, batch);
+    // The fields of a claim depend on the policy and on the cluster's capabilities.
+    const body = { queue: this.#source.queue, session: session.id, client_renews: true, most: 0 };
+    this.#terms ??= this.#readTerms(await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals }));
+    const batch = await session.trackPoll(this.#poll(session, this.#source, this.#terms, Math.min(free, this.#batchMax)));
+    const [first] = batch;
+    if (first?.isIsolated) await this.#runAlone(first);
+    else if (first) await this.#startBatch(session, batch);
+  }
+
+  #readTerms({ policy = {}, has_job_options: hasJobOptions = false }: NextResponse): Terms {
+    const attempts = this.#options.attempts ?? (policy.attempts ? undefined : DEFAULT_ATTEMPTS);
+    const maxAttempts = attempts ?? policy.attempts ?? DEFAULT_ATTEMPTS;
+    return { attempts, maxAttempts, timeLimit: this.#options.timeLimit ?? policy.time_limit_ms ?? Infinity, hasJobOptions };
+  }
+
+  /** Claims jobs. If the poll fails, returns whatever it claimed to the queue, since a claim lasts as long as the session. */
+  async #poll(session: Session, source: Source, terms: Terms, most: number): Promise<Attempt[]> {
+    const requestId = randomUUID();
+    const body = {
+      queue: source.queue,
+      session: session.id,
+      client_renews: true,
+      most,
+      wait_ms: POLL_WAIT,
+      attempts: terms.attempts,
+      value: this.#core.settings.label,
+      ...(terms.hasJobOptions && { enforce_time_limit: true, time_limit_ms: this.#options.timeLimit, isolate: true }),
+    };
+    const claim = (response: NextResponse): Attempt[] => {
+      const latest = (this.#terms = this.#readTerms(response));
+      return response.jobs?.map((job) => new Attempt(this.#host, session, source, latest, job)) ?? [];
+    };
+    try {
+      const options = { requestId, wait: POLL_WAIT, timeout: Infinity, signals: [this.#stopping.signal, session.ended] };
+      return claim(await this.#core.transport.call(NEXT_PATH, body, options));
+    } catch (error) {
+      session.endIfExpired(error);
+      await this.#deliver(NEXT_PATH, { ...body, abandon: true }, [session.ended], requestId).then(
+        (response) => giveBack(claim(response)),
+        () => undefined,
+      );
+      if (!(terms.hasJobOptions && error instanceof Invalid && error.message.includes("unknown field"))) throw error;
+      // An older server has taken over the endpoint.
+      this.#terms = undefined;
+      return [];
+    }
+  }
+
+  /** Runs a suspect while the worker has no other job. */
+  async #runAlone(suspect: Attempt): Promise<void> {
+    if (!(await suspect.isolate(this.#running.keys()))) return suspect.giveBack();
+    await this.#startBatch(suspect.claim.session, [suspect]);
+    if (this.#running.has(suspect)) await race(suspect.settled.promise, [this.#stopping.signal]);
   }
 
   /** Starts the jobs in order, and returns those that cannot start in time or before the worker stops. */
-  async #startBatch(session: Session, batch: Claimed[]): Promise<void> {
+  async #startBatch(session: Session, batch: Attempt[]): Promise<void> {
     const received = now();
-    const flush = (): Promise<unknown> => Promise.allSettled([session.renewed(), ...this.#settling]);
+    const flush = (): Promise<unknown> => {
+      const settling = [...this.#running.keys()].filter(({ isSettling }) => isSettling);
+      return Promise.all([session.renewed(), ...settling.map(({ settled }) => settled.promise)]);
+    };
     let started = 0;
-    for (const claimed of batch) {
+    for (const attempt of batch) {
       const start = (): boolean => {
-        // The first job starts however late it is, so that a busy process makes progress.
-        if (this.#stopping.signal.aborted || (started > 0 && now() - received > START_WITHIN)) return false;
-        this.#start(claimed);
+        // The first job may start late, so that a busy process makes progress.
+        const isLate = attempt.isStale || (started > 0 && now() - received > START_WITHIN);
+        if (isLate || this.#stopping.signal.aborted || !session.isAlive()) return false;
+        this.#start(attempt);
         return true;
       };
       if (!(await paced(start, flush))) break;
       started++;
     }
     this.#batchMax = Math.min(Math.max(Math.floor((started * START_WITHIN) / (now() - received + 1)), 1), BATCH_MAX);
-    const rest = batch.slice(started);
-    await this.#returnAll(
-      session,
-      rest.map(({ message }) => message),
-    );
-    for (const { claim } of rest) session.removeClaim(claim);
+    await giveBack(batch.slice(started));
   }
 
-  #start(claimed: Claimed): void {
-    const running: Promise<void> = this.#process(claimed).finally(() => {
-      this.#running.delete(running);
+  #start(attempt: Attempt): void {
+    this.#claims.add(attempt.claim);
+    const running = attempt.run().finally(() => {
+      this.#running.delete(attempt);
       this.#slotFreed.resolve();
     });
-    this.#running.add(running);
+    this.#running.set(attempt, running);
   }
 
-  /** Claims jobs. If the poll fails or the worker stops, returns whatever it claimed, since a claim lasts as long as the session. */
-  async #poll(session: Session, most: number): Promise<wire.Job[]> {
-    const requestId = randomUUID();
-    const body = {
-      queue: this.#queue,
-      session: session.id,
-      client_renews: true,
-      most,
-      wait_ms: POLL_WAIT,
-      attempts: this.#attempts(),
-      value: this.#core.settings.label,
-    };
-    let response: NextResponse;
-    try {
-      const options = { requestId, wait: POLL_WAIT, timeout: Infinity, signals: [this.#stopping.signal, session.ended] };
-      response = await this.#core.transport.call(NEXT_PATH, body, options);
-    } catch (error) {
-      session.endIfExpired(error);
-      const abandoned = await this.#deliver(session, NEXT_PATH, { ...body, abandon: true }, requestId).catch(() => undefined);
-      await this.#returnAll(session, abandoned?.jobs);
-      throw error;
-    }
-    this.#policy = response.policy ?? {};
-    if (!this.#stopping.signal.aborted && session.isAlive()) return response.jobs ?? [];
-    await this.#returnAll(session, response.jobs);
-    return [];
-  }
-
-  async #returnAll(session: Session, jobs: wire.Job[] = []): Promise<void> {
-    const bodies = jobs.map(({ id, fencing_token }) => ({ queue: this.#queue, id, fencing_token }));
-    await Promise.allSettled(bodies.map((body) => this.#deliver(session, "/v1/queue/return", body)));
-  }
-
-  #attempts(): number | undefined {
-    return this.#options.attempts ?? (this.#policy?.attempts ? undefined : DEFAULT_ATTEMPTS);
-  }
-
-  /** Runs the handler and commits the outcome. Never rejects. */
-  async #process({ message, claim }: Claimed): Promise<void> {
-    const { session } = claim;
-    claim.begin(this.#options.timeLimit ?? this.#policy?.time_limit_ms ?? Infinity);
-    const job = new Job<T>(message, this.#encoding, claim);
-    this.#claims.add(claim);
-    claim.dependOn(this.#enclosing);
-    const unsubscribe = onAbort([this.#graceOver.signal], () => claim.dismiss(new Lost("CLAIM_ENDED", "the worker is stopping")));
-    const { settings } = this.#core;
-    const complete =
-      settings.hooks.length > 0
-        ? observe(settings, { kind: "job", resource: "queue", name: this.#queue, token: job.token, jobId: job.id })
-        : undefined;
-    let failure: { error: unknown } | undefined;
-    try {
-      // An earlier handler of the same batch may have blocked the event loop.
-      job.check();
-      const handled = session.runHandler(() => this.#core.perform(claim, () => this.#handler(job)));
-      await (this.#options.handleSignals ? race(handled, [this.#abandoned.signal]) : handled);
-    } catch (error) {
-      if (this.#abandoned.signal.aborted) this.#report(error, job);
-      failure = { error };
-    }
-    unsubscribe();
-    const settling = this.#settle(claim, job, failure);
-    this.#settling.add(settling);
-    try {
-      const [outcome, error] = await settling;
-      complete?.(outcome, error);
-    } catch (error) {
-      complete?.(error instanceof Lost ? (this.#core.sessions.isClosed ? "cancelled" : "lost") : "error", error);
-      this.#report(error, job);
-    } finally {
-      this.#settling.delete(settling);
-      session.removeClaim(claim);
-    }
-  }
-
-  async #settle(claim: Claim, job: Job<T>, failure: { error: unknown } | undefined): Promise<[Outcome, unknown?]> {
-    const loss = claim.finish();
-    const body = { queue: claim.queue, id: claim.id, fencing_token: claim.token };
-    if (loss && claim.session.isAlive() && Tenure.lossOf(this.#enclosing)) {
-      // The server still counts the job as claimed.
-      await this.#deliver(claim.session, "/v1/queue/return", body);
-      return ["lost", loss];
-    }
-    if (loss && loss.code !== "TIME_LIMIT") throw loss;
-    const fail = async (error: unknown): Promise<void> => {
-      const chosen = error instanceof JobFailed ? error : undefined;
-      // The round trip through UTF-8 replaces lone surrogates, which the server would reject.
-      const reason = Buffer.from(reasonFor(error).slice(0, 2 * REASON_MAX)).toString();
-      const fields = { reason, attempts: chosen?.permanent ? 1 : this.#attempts(), retry_ms: chosen?.retryIn };
-      await this.#deliver(claim.session, "/v1/queue/fail", { ...body, ...fields });
-    };
-    if (loss ?? (failure && !claim.stop.signal.aborted)) {
-      const error = loss ?? failure?.error;
-      this.#report(error, job);
-      await fail(error);
-      return [loss ? "lost" : "error", error];
-    } else if (failure) {
-      await this.#deliver(claim.session, "/v1/queue/return", body);
-      return ["cancelled", failure.error];
-    } else {
+  /**
+   * Retries a write until the server decides it, or until shortly after the grace period. The end of the session does not end the
+   * retries: the server may still have the claim, and fences the write.
+   */
+  async #deliver(path: string, body: object, until: Signals = [], requestId = randomUUID()): Promise<NextResponse> {
+    const { transport } = this.#core;
+    const signals = [...until, this.#graceOver.signal];
+    while (!isAborted(signals)) {
       try {
-        await this.#deliver(claim.session, "/v1/queue/acknowledge", { ...body, results: claim.results });
-        return ["ok"];
+        return await transport.call(path, body, { requestId, timeout: Infinity, signals });
       } catch (error) {
-        // If only the results were refused, the claim remains, and would last as long as the session.
-        await fail(error).catch(() => undefined);
-        throw hasReason(error, "NOT_HELD") ? new Lost("CLAIM_ENDED", error.message, { reason: error.reason }) : error;
+        if (!(error instanceof OutcomeUnknown) && error !== this.#graceOver.signal.reason) throw error;
+        await sleep(RETRY_PAUSE, signals);
       }
     }
-  }
-
-  /** Retries a write for as long as the session lives. */
-  async #deliver(session: Session, path: string, body: object, requestId = randomUUID()): Promise<NextResponse> {
-    for (;;) {
-      try {
-        return await this.#core.transport.call(path, body, { requestId, timeout: Infinity, signals: [session.ended] });
-      } catch (error) {
-        if (!(error instanceof OutcomeUnknown)) throw error;
-        await sleep(RETRY_PAUSE, [session.ended]);
-      }
+    throwIfAborted(until);
+    try {
+      return await transport.call(path, body, { requestId, timeout: LAST_DELIVERY_TIMEOUT, latest: Infinity, signals: until });
+    } catch (cause) {
+      // An earlier attempt may have taken effect.
+      if (!(cause instanceof Unavailable)) throw cause;
+      throw new OutcomeUnknown(`the worker stopped before ${path} was confirmed: ${cause.message}`, { cause });
     }
   }
 
-  #report(error: unknown, job?: Job<T>): void {
-    const subject = `queue ${validate.show(this.#queue)}${job ? `, job ${job.id}, attempt ${job.attempt}` : ""}`;
-    const log = (problem: unknown): void => this.#core.settings.warn(`${subject}: ${messageOf(problem)}`);
-    const { onError = log } = this.#options;
-    new Promise((resolve) => resolve(onError(error, job))).catch(log);
+  #report(error: unknown, job?: Job<T>, log = this.#core.settings.warn): void {
+    const subject = `queue ${validate.show(this.#source.queue)}${job ? `, job ${job.id}, attempt ${job.attempt}` : ""}`;
+    const { onError = () => log(`${subject}: ${messageOf(error)}`) } = this.#options;
+    new Promise((resolve) => resolve(onError(error, job))).catch((problem: unknown) =>
+      this.#core.settings.warn(`${subject}: ${messageOf(problem)}`),
+    );
   }
 }
 
-function reasonFor(error: unknown): string {
-  return error instanceof Error && !(error instanceof JobFailed) ? `${error.name}: ${messageOf(error)}` : messageOf(error);
+function giveBack(attempts: Attempt[]): Promise<unknown> {
+  return Promise.all(attempts.map((attempt) => attempt.giveBack()));
 }

@@ -1,45 +1,25 @@
 import assert from "node:assert/strict";
-import { test, type TestContext } from "node:test";
+import { test } from "node:test";
 
-import {
-  detached,
-  Invalid,
-  JobFailed,
-  Lost,
-  PartlyPushed,
-  QueueFull,
-  type ClientOptions,
-  type Queue,
-  type QueueStats,
-} from "baton-client";
+import { detached, Invalid, JobFailed, Lost, PartlyPushed, QueueFull, type Queue } from "baton-client";
 
 import {
   aborted,
   block,
   collect,
   connect,
+  drained,
   expireSession,
   Gate,
   interceptOnce,
   mock,
+  newQueue,
   post,
+  reaches,
   server,
   unique,
   until,
 } from "./support.js";
-
-async function newQueue<T = unknown>(t: TestContext, options?: ClientOptions): Promise<Queue<T>> {
-  return (await connect(t, options)).queue<T>(unique());
-}
-
-function reaches(queue: Queue<unknown>, expected: Partial<QueueStats>): Promise<void> {
-  return until(async () => {
-    const stats = await queue.stats();
-    return Object.entries(expected).every(([state, count]) => stats[state as keyof QueueStats] === count);
-  });
-}
-
-const drained = (queue: Queue<unknown>): Promise<void> => reaches(queue, { available: 0, claimed: 0, delayed: 0 });
 
 test("a worker gets JSON payloads by priority and acknowledges them", async (t) => {
   const queue = await newQueue<{ n: number }>(t);

@@ -9,7 +9,7 @@ import { after, type TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 
-import { Client, type ClientOptions } from "baton-client";
+import { Client, type ClientOptions, type Queue, type QueueStats } from "baton-client";
 import { TestServer } from "baton-client/testing";
 
 export const run = promisify(execFile);
@@ -163,3 +163,16 @@ export async function expireSession(client: Client): Promise<void> {
   await aborted(lock.signal);
   await lock.release().catch(() => undefined);
 }
+
+export async function newQueue<T = unknown>(t: TestContext, options?: ClientOptions): Promise<Queue<T>> {
+  return (await connect(t, options)).queue<T>(unique());
+}
+
+export function reaches(queue: Queue<unknown>, expected: Partial<QueueStats>): Promise<void> {
+  return until(async () => {
+    const stats = await queue.stats();
+    return Object.entries(expected).every(([state, count]) => stats[state as keyof QueueStats] === count);
+  });
+}
+
+export const drained = (queue: Queue<unknown>): Promise<void> => reaches(queue, { available: 0, claimed: 0, delayed: 0 });

@@ -1,0 +1,285 @@
+// One attempt at a job: from its claim to the delivery of its outcome.
+
+import { Deferred, isAborted, onAbort, race, TIMED_OUT } from "./async.js";
+import { Claim } from "./claim.js";
+import { now } from "./clock.js";
+import type { Core } from "./core.js";
+import { Closed, describeError, hasReason, Lost, messageOf, OutcomeUnknown } from "./errors.js";
+import { observe, type Outcome } from "./hooks.js";
+import { Job, JobFailed, type Encoding } from "./job.js";
+import type { Session } from "./session.js";
+import { Tenure } from "./tenure.js";
+import { show } from "./validate.js";
+import * as wire from "./wire.js";
+
+/** Time within which a claimed job must start. The server enforces a time limit 2 s late, but counts from the claim. */
+export const START_WITHIN = 1000;
+/** Timeout of the check for an extended time limit, and the least time left that counts as an extension. */
+const EXTENSION_TIMEOUT = 1000;
+/** The server stores less. This limit only keeps the request small. */
+const STACK_TRACE_MAX = 16_000;
+
+/** @internal The parts of a worker that its attempts use. */
+export interface Host {
+  core: Core;
+  enclosing: readonly Tenure[];
+  stopping: AbortSignal;
+  graceOver: AbortSignal;
+  /** Aborts when the worker no longer waits for its handlers. */
+  abandoned: AbortSignal;
+  /** Retries a write until the server decides it, one of `signals` aborts, or the worker has stopped. */
+  deliver(path: string, body: object, signals?: AbortSignal[]): Promise<unknown>;
+  /** Passes an error to `onError`, or else to `log`. */
+  report(error: unknown, job: Job<unknown>, log?: (message: string) => void): void;
+}
+
+/** @internal The settings under which a queue's jobs are claimed, from the worker's options and the last poll. */
+export interface Terms {
+  /** The field `attempts` of a request, in which undefined selects the policy's limit. */
+  attempts: number | undefined;
+  maxAttempts: number;
+  timeLimit: number;
+  hasJobOptions: boolean;
+}
+
+/** @internal One queue of a worker. */
+export interface Source {
+  queue: string;
+  encoding: Encoding;
+  handler: (job: Job<unknown>) => unknown;
+}
+
+/** How the handler's part of an attempt has ended. */
+type Ending = { kind: "returned" } | { kind: "threw" | "overdue"; error: unknown };
+
+/** @internal */
+export class Attempt {
+  readonly claim: Claim;
+  /** Whether the job is suspected of crashing its workers, and must run alone. */
+  readonly isIsolated: boolean;
+  /** Resolves when the outcome has been reported. A handler that is past its time limit may still run. */
+  readonly settled = new Deferred();
+  /** Whether the outcome is being reported. */
+  isSettling = false;
+  readonly #host: Host;
+  readonly #source: Source;
+  readonly #terms: Terms;
+  readonly #message: wire.Job;
+  readonly #job: Job<unknown>;
+  /** When the server started to count the time limit, or a little later. */
+  #began = now();
+
+  constructor(host: Host, session: Session, source: Source, terms: Terms, message: wire.Job) {
+    this.claim = new Claim(session, source.queue, message);
+    this.isIsolated = message.isolated ?? false;
+    this.#host = host;
+    this.#source = source;
+    this.#terms = terms;
+    this.#message = message;
+    this.#job = new Job(message, source.encoding, this.claim, terms);
+  }
+
+  /** Whether waiting to start has used up half of the time that the server allows. */
+  get isStale(): boolean {
+    return this.#lateness() > this.#limit / 2;
+  }
+
+  /** Waits for the outcomes of the worker's other jobs, and starts a suspect's attempt. Returns false if the job must not run. */
+  async isolate(others: Iterable<Attempt>): Promise<boolean> {
+    const signals = [this.#host.stopping, this.claim.stop.signal];
+    try {
+      await race(Promise.all([...others].map(({ settled }) => settled.promise)), signals);
+      await this.#host.deliver("/v1/queue/start", this.claim.address, signals);
+      this.#began = now();
+      return true;
+    } catch (error) {
+      if (!isAborted(signals)) this.#report(error);
+      return false;
+    }
+  }
+
+  /** Returns a job whose handler has not started. Never rejects. */
+  async giveBack(): Promise<void> {
+    await this.#send("return").catch(() => undefined);
+    this.claim.session.removeClaim(this.claim);
+  }
+
+  /** Runs the handler and reports the outcome. Resolves once the job no longer needs its slot. Never rejects. */
+  async run(): Promise<void> {
+    const { claim } = this;
+    const { core, enclosing, graceOver } = this.#host;
+    const { settings } = core;
+    if (this.#limit < Infinity) this.#setLimit(this.#limit - this.#lateness());
+    claim.dependOn(enclosing);
+    const unsubscribe = onAbort([graceOver], () => claim.dismiss(new Lost("CLAIM_ENDED", "the worker is stopping")));
+    const complete =
+      settings.hooks.length > 0
+        ? observe(settings, { kind: "job", resource: "queue", name: claim.queue, token: claim.token, jobId: claim.id })
+        : undefined;
+    const handled = this.#handle();
+    const ending = await this.#supervise(handled);
+    unsubscribe();
+    this.isSettling = true;
+    try {
+      const [outcome, error] = await this.#settle(ending);
+      complete?.(outcome, error);
+    } catch (error) {
+      complete?.(error instanceof Lost ? (core.sessions.isClosed ? "cancelled" : "lost") : "error", error);
+      this.#report(error);
+    }
+    this.isSettling = false;
+    this.settled.resolve();
+    if (ending.kind === "overdue") await race(handled, [graceOver]).catch(() => undefined);
+    // A session that is presumed lost is closed once it has no claims.
+    claim.session.removeClaim(claim);
+  }
+
+  get #isEnforced(): boolean {
+    return Boolean(this.#message.time_limit_ms);
+  }
+
+  get #limit(): number {
+    return this.#message.time_limit_ms || this.#terms.timeLimit;
+  }
+
+  /** Returns the time by which a late start shortens the limit, so that the handler is signalled before the job is redelivered. */
+  #lateness(): number {
+    return this.#isEnforced ? Math.max(now() - this.#began - START_WITHIN, 0) : 0;
+  }
+
+  #setLimit(ms: number): void {
+    this.claim.setLimit(ms, this.#isEnforced ? EXTENSION_TIMEOUT : 0, () => this.#overdue());
+  }
+
+  #overdue(): Lost {
+    return new Lost("TIME_LIMIT", `job ${this.claim.id} exceeded its time limit of ${this.#limit} ms`);
+  }
+
+  /** Never rejects. */
+  async #handle(): Promise<Ending> {
+    const { claim } = this;
+    try {
+      // An earlier handler of the same batch may have blocked the event loop.
+      this.#job.check();
+      await claim.session.runHandler(() => this.#host.core.perform(claim, () => this.#source.handler(this.#job)));
+      return { kind: "returned" };
+    } catch (error) {
+      return { kind: "threw", error };
+    }
+  }
+
+  /** Waits until the handler ends, exceeds its time limit or is abandoned. */
+  async #supervise(handled: Promise<Ending>): Promise<Ending> {
+    const { claim } = this;
+    for (;;) {
+      let ending: Ending | typeof TIMED_OUT;
+      try {
+        ending = await race(handled, [this.#host.abandoned], claim.untilLimit);
+      } catch (error) {
+        this.#host.report(error, this.#job);
+        return { kind: "threw", error };
+      }
+      if (claim.untilLimit <= 0 && !(await this.#adoptExtension())) {
+        const error = this.#overdue();
+        claim.lose(error);
+        return { kind: "overdue", error };
+      }
+      if (ending !== TIMED_OUT) return ending;
+    }
+  }
+
+  /** Adopts a time limit that an operator has extended. Returns whether there is one. */
+  async #adoptExtension(): Promise<boolean> {
+    const { claim } = this;
+    if (!this.#isEnforced || (claim.stop.signal.reason as Lost | undefined)?.code === "TIME_LIMIT") return false;
+    const [asked, body] = [now(), { queue: claim.queue, id: claim.id }];
+    const info = await this.#host.core.transport
+      .call<wire.JobInfo>("/v1/queue/job", body, { timeout: EXTENSION_TIMEOUT })
+      .catch(() => undefined);
+    const left = Number(info?.time_left_ms ?? 0);
+    if (wire.int64(info?.job?.fencing_token) !== claim.token || left <= EXTENSION_TIMEOUT) return false;
+    this.#setLimit(asked + left - now());
+    return true;
+  }
+
+  /** Reports the outcome to the server. Rejects with the loss, or with the error if the server did not accept the outcome. */
+  async #settle(ending: Ending): Promise<[Outcome, unknown?]> {
+    const { claim } = this;
+    const loss = claim.finish();
+    const enclosingLoss = Tenure.lossOf(this.#host.enclosing);
+    if (enclosingLoss) {
+      // The server fences an acknowledgement against the claim, but not against the holds that enclose the worker.
+      await this.#send("return").catch(() => undefined);
+      return ["lost", enclosingLoss];
+    }
+    if (ending.kind === "returned") return this.#acknowledge(loss);
+    const { error } = ending;
+    if (ending.kind === "overdue") return this.#timeOut(error);
+    if (loss) {
+      await this.#send("return").catch(() => undefined);
+      throw loss;
+    }
+    if (claim.stop.signal.aborted) {
+      await this.#send("return");
+      return ["cancelled", error];
+    }
+    this.#host.report(error, this.#job);
+    await this.#fail(error, stackTraceOf(error));
+    return ["error", error];
+  }
+
+  async #timeOut(error: unknown): Promise<[Outcome, unknown]> {
+    this.#host.core.settings.warn(`queue ${show(this.claim.queue)}: ${messageOf(error)}`);
+    this.#host.report(error, this.#job, () => undefined);
+    await this.#fail(error);
+    return ["lost", error];
+  }
+
+  /** The server decides, even after a loss: the session's deadline can pass while the claim is still valid. */
+  async #acknowledge(loss: Lost | undefined): Promise<[Outcome]> {
+    try {
+      await this.#send("acknowledge", { results: this.claim.results });
+      return ["ok"];
+    } catch (error) {
+      await this.#failRefused(error);
+      throw loss && (error instanceof Lost || error instanceof Closed) ? loss : error;
+    }
+  }
+
+  /** If the server has refused only the effects of an outcome, the claim remains, and would last as long as the session. */
+  async #failRefused(error: unknown): Promise<void> {
+    if (!(error instanceof OutcomeUnknown)) await this.#fail(error).catch(() => undefined);
+  }
+
+  #fail(error: unknown, stackTrace?: string): Promise<void> {
+    const chosen = error instanceof JobFailed ? error : undefined;
+    return this.#send("fail", {
+      reason: wire.displayText(chosen ? chosen.message : describeError(error)),
+      // A worker's limit of 1 would dead-letter the job in spite of its own limit.
+      attempts: chosen?.permanent ? 1 : this.#message.max_attempts || this.#terms.attempts,
+      retry_ms: chosen?.retryIn,
+      stack_trace: this.#terms.hasJobOptions ? stackTrace : undefined,
+    });
+  }
+
+  async #send(verb: "acknowledge" | "fail" | "return", fields: object = {}): Promise<void> {
+    try {
+      await this.#host.deliver(`/v1/queue/${verb}`, { ...this.claim.address, ...fields });
+    } catch (error) {
+      throw hasReason(error, "NOT_HELD") ? new Lost("CLAIM_ENDED", error.message, { reason: error.reason }) : error;
+    }
+  }
+
+  /** A claim that an operator or the server has ended is not a fault of the worker. */
+  #report(error: unknown): void {
+    const isGone = error instanceof Lost && ["JOB_REMOVED", "CLAIM_ENDED", "RELEASED"].includes(error.code);
+    this.#host.report(error, this.#job, isGone ? this.#host.core.settings.info : undefined);
+  }
+}
+
+/** Returns the stack of an error, followed by those of its causes. */
+function stackTraceOf(error: unknown): string {
+  const chain = new Set<Error>();
+  for (let next = error; next instanceof Error && !chain.has(next); next = next.cause) chain.add(next);
+  return wire.displayText([...chain].map((each) => each.stack ?? describeError(each)).join("\nCaused by: "), STACK_TRACE_MAX);
+}

@@ -1,0 +1,111 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import type { Job, Queue } from "baton-client";
+
+import { aborted, drained, Gate, mock, newQueue, post, reaches, until } from "./support.js";
+
+/** Claims the next job in a session of its own, and ends that session, as a crash does. */
+async function crash({ name }: Queue<unknown>): Promise<void> {
+  const { session } = await post("/v1/session/open", { ttl_ms: 60_000 });
+  assert.ok((await post("/v1/queue/next", { queue: name, session, client_renews: true, wait_ms: 60_000 })).jobs);
+  await post("/v1/session/close", { session });
+}
+
+test("a hung handler's job fails at the time limit, and the handler keeps its slot", async (t) => {
+  const [warnings, gate] = [[] as string[], new Gate()];
+  const queue = await newQueue(t, { logger: { warn: (message) => void warnings.push(message) } });
+  const [hung] = await queue.pushMany([{ payload: 1 }, { payload: 2 }]);
+  queue.work(() => gate.opened, { timeLimit: 200, attempts: 1 });
+  await reaches(queue, { dead: 1 });
+  const { available } = await queue.stats();
+  gate.open();
+  assert.equal(available, 1);
+  assert.deepEqual(warnings, [`baton: queue "${queue.name}": job ${hung?.id} exceeded its time limit of 200 ms`]);
+});
+
+test("a time limit that an operator has extended does not end the attempt", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  await queue.push(1);
+  const handler = async (job: Job<unknown>): Promise<void> => {
+    await post("/v1/queue/extend-job", { queue: queue.name, id: job.id, fencing_token: `${job.token}`, time_limit_ms: 60_000 });
+    await until(() => job.timeLeft > 1000 || job.signal.aborted);
+  };
+  queue.work(handler, { timeLimit: 700, attempts: 1 });
+  await drained(queue);
+  assert.equal((await queue.stats()).dead, 0);
+});
+
+for (const [verb, end] of Object.entries({ acknowledge: (): unknown => undefined, return: () => Promise.reject(new Error()) })) {
+  test(`after the session's deadline, a worker still delivers "${verb}" before it closes the session`, async (t) => {
+    const proxy = await mock(t, (call) => {
+      // The server keeps the session for longer than the client expects.
+      if (call.path === "/v1/session/open") {
+        void post(call.path, { ttl_ms: 60_000 }).then(({ session }) => call.reply(200, { session, ttl_ms: 1000, safe_ms: 900 }));
+      } else if (call.path === "/v1/session/renew") call.refuse("OVERLOADED");
+      else call.forward();
+    });
+    const queue = await newQueue(t, { endpoints: proxy.endpoint });
+    await queue.push(1);
+    const worker = queue.work((job): Promise<unknown> => Promise.all([worker.stop(), aborted(job.signal)]).then(end));
+    await worker.done;
+    const { available, claimed, delayed } = await queue.stats();
+    assert.deepEqual([available, claimed, delayed], [verb === "return" ? 1 : 0, 0, 0]);
+    assert.ok(proxy.calls.some(({ path }) => path === `/v1/queue/${verb}`));
+  });
+}
+
+test("a suspect runs alone", async (t) => {
+  const [queue, gate, events] = [await newQueue<string>(t), new Gate(), [] as string[]];
+  await queue.setPolicy({ backoff: 1, attempts: 2 });
+  await queue.push("suspect");
+  await crash(queue);
+  await reaches(queue, { available: 1 });
+  await queue.push("before", { priority: 0 });
+  await queue.push("after", { priority: 2000 });
+  const handler = async ({ payload }: Job<string>): Promise<void> => {
+    events.push(`+${payload}`);
+    await (payload === "before" ? gate.opened : queue.stats());
+    events.push(`-${payload}`);
+  };
+  queue.work(handler, { concurrency: 2 });
+  await reaches(queue, { claimed: 2 });
+  gate.open();
+  await drained(queue);
+  assert.equal(events.join(" "), "+before -before +suspect -suspect +after -after");
+});
+
+test("a failure has the stack traces of the error and its cause", async (t) => {
+  const queue = await newQueue(t);
+  const { id } = await queue.push(1);
+  queue.work(() => Promise.reject(new Error("outer", { cause: new RangeError("inner") })), { attempts: 1 });
+  await reaches(queue, { dead: 1 });
+  const { failures } = await post("/v1/queue/job", { queue: queue.name, id });
+  assert.match(
+    (failures as { stack_trace: string }[])[0]?.stack_trace ?? "",
+    /^Error: outer\n +at .*Caused by: RangeError: inner/s,
+  );
+});
+
+test("a claim that is gone is logged as information", async (t) => {
+  const levels: string[] = [];
+  const queue = await newQueue(t, { logger: { warn: () => void levels.push("warn"), info: () => void levels.push("info") } });
+  await queue.push(1);
+  const worker = queue.work((job): Promise<unknown> => Promise.all([worker.stop(), queue.cancel([job.id])]));
+  await worker.done;
+  assert.deepEqual(levels, ["info"]);
+});
+
+test("a worker goes on if an older server refuses its poll", async (t) => {
+  let isRefused = false;
+  const proxy = await mock(t, (call) => {
+    if (isRefused || !call.body.isolate) return call.forward();
+    isRefused = true;
+    call.reply(400, { code: 3, message: 'unknown field "isolate"', reason: "INVALID_ARGUMENT" });
+  });
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  const worker = queue.work(Boolean);
+  await queue.push(1);
+  await Promise.race([worker.done, drained(queue)]);
+});
