@@ -2,17 +2,26 @@ package baton;
 
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** An owned shard. A loss interrupts its handler. A handoff does not, so that the handler can finish its work. */
 public final class Shard {
     /** Never sent. It carries the token and the loss, and keeps a lost session from being closed under the handler. */
     final Hold hold;
+    /** Completes with the reason for a loss that the server does not know of. Only a release then moves the shard. */
+    final CompletableFuture<String> fault = new CompletableFuture<>();
+    /** Whether the release has been queued, which may precede the end of a hung handler. */
+    final AtomicBoolean released = new AtomicBoolean();
 
     private final String id;
     // The hold's monitor guards these fields.
     private long deadline;
     private boolean handoff;
+    private long stallTimeout;
+    private long stallDeadline = Clock.NEVER;
+    private Future<?> stallTimer;
 
     /** Works on a shard until {@link Shard#check} throws. The shard is released once the handler has returned. */
     public interface Handler {
@@ -63,7 +72,37 @@ public final class Shard {
 
     long deadline() {
         synchronized (hold.monitor) {
-            return deadline;
+            return Math.min(deadline, stallDeadline);
+        }
+    }
+
+    /** Reports progress, which restarts the {@linkplain ShardWorker.Builder#stallTimeout stall timeout}. Does no IO. */
+    public void heartbeat() {
+        synchronized (hold.monitor) {
+            if (stallDeadline != Clock.NEVER && Clock.now() < stallDeadline) {
+                stallDeadline = Clock.after(stallTimeout);
+            }
+        }
+    }
+
+    /** Starts the stall timeout, or ends it if {@code timeout} is 0. */
+    void expectHeartbeats(long timeout) {
+        synchronized (hold.monitor) {
+            stallTimeout = timeout;
+            stallDeadline = timeout == 0 ? Clock.NEVER : Clock.after(timeout);
+            if (stallTimer != null) {
+                stallTimer.cancel(false);
+            }
+        }
+        watchStall();
+    }
+
+    private void watchStall() {
+        expire(Clock.now());
+        synchronized (hold.monitor) {
+            if (stallDeadline != Clock.NEVER && hold.knownLoss() == null) {
+                stallTimer = hold.context.threads.schedule(Clock.until(stallDeadline), this::watchStall);
+            }
         }
     }
 
@@ -114,14 +153,26 @@ public final class Shard {
         }
     }
 
-    /** Loses the ownership if its deadline is not after {@code now}. */
+    /** Loses the ownership if its deadline or the end of the stall timeout is not after {@code now}. */
     void expire(long now) {
+        LostException cause;
+        boolean first;
         synchronized (hold.monitor) {
-            if (now < deadline) {
+            if (now < deadline()) {
                 return;
             }
+            first = hold.knownLoss() == null;
+            cause = deadline <= stallDeadline
+                    ? new LostException(LostException.Code.RENEWAL_FAILED, "the ownership was not extended in time")
+                    : new LostException(
+                            LostException.Code.TIME_LIMIT,
+                            "the handler sent no heartbeat for " + TimeUnit.NANOSECONDS.toMillis(stallTimeout) + " ms");
         }
-        hold.lose(new LostException(LostException.Code.RENEWAL_FAILED, "the ownership was not extended in time"));
+        // The fault precedes the signal, so that the release after an interrupted handler reports it.
+        if (first) {
+            fault.complete(cause.getMessage());
+        }
+        hold.lose(cause);
     }
 
     /** Moves the deadline, unless it has passed. */

@@ -54,6 +54,21 @@ public final class ShardGroup {
         }
     }
 
+    /**
+     * A worker's recent failure to work on a shard.
+     *
+     * @param shard name of the shard
+     * @param worker ID of the worker
+     * @param error the error that the worker has reported, or ""
+     * @param count number of consecutive failures
+     */
+    public record Failure(String shard, String worker, String error, int count) {
+        static Failure from(Json found) {
+            return new Failure(
+                    found.text("shard"), found.text("worker"), found.text("error"), (int) found.number("count"));
+        }
+    }
+
     ShardGroup(Context context, String name, Json initial) {
         this.context = context;
         this.name = Objects.requireNonNull(name, "name");
@@ -69,7 +84,7 @@ public final class ShardGroup {
         return worker().start(handler);
     }
 
-    /** Returns a builder for a worker with an ID, an address or a weight. */
+    /** Returns a builder for a worker with an ID, an address, a weight or a stall timeout. */
     public ShardWorker.Builder worker() {
         return new ShardWorker.Builder(this);
     }
@@ -106,6 +121,13 @@ public final class ShardGroup {
                 Duration.ofMillis(config.number("rejoin_delay_ms")),
                 found.list("workers", Json.class).stream().map(WorkerInfo::from).toList(),
                 (int) found.number("unowned"));
+    }
+
+    /** Returns the recent failures that keep shards away from workers, ordered by worker. */
+    public List<Failure> failures() {
+        return context.transport.read("/v1/shards/get", request()).list("failures", Json.class).stream()
+                .map(Failure::from)
+                .toList();
     }
 
     /** Moves a worker's shards away and gives it no more. Returns whether the worker is a member. */

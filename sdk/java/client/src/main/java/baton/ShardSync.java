@@ -18,7 +18,7 @@ final class ShardSync {
     private final Session session;
     private final String group;
     private final String worker;
-    private final Queue<Json> unreleased = new ConcurrentLinkedQueue<>();
+    private final Queue<Release> unreleased = new ConcurrentLinkedQueue<>();
     /** Makes concurrent releases share a call. */
     private final Object releasing = new Object();
     /** Includes finished ownerships, which must not start again while the server lists them. */
@@ -32,12 +32,25 @@ final class ShardSync {
     private Call poll;
     private Future<?> timer;
     private long deadline;
+    private volatile boolean tracksFailures;
+
+    /** An ownership to end, and the error to report, which is empty for a handoff. */
+    private record Release(Shard shard, String error) {
+        Json message() {
+            return Json.of("shard", shard.id()).with("fencing_token", shard.token());
+        }
+    }
 
     ShardSync(Context context, Session session, String group, String worker) {
         this.context = context;
         this.session = session;
         this.group = group;
         this.worker = worker;
+    }
+
+    /** Returns whether the server records failures, and backs off before it grants a failed shard again. */
+    boolean tracksFailures() {
+        return tracksFailures;
     }
 
     /** Hands off every shard, including those that are granted later. */
@@ -59,7 +72,7 @@ final class ShardSync {
 
     /**
      * Syncs until the worker has left and released everything, or the session has ended. Passes each ownership once to
-     * {@code onGrant}, which must not block and must see to a call of {@link #release}.
+     * {@code onGrant}, which must not block and must see to a call of {@link #finish}.
      */
     void run(Consumer<Shard> onGrant) {
         String version = "0";
@@ -68,6 +81,7 @@ final class ShardSync {
                 Call call = nextPoll(version);
                 try {
                     Json response = session.run(call);
+                    tracksFailures = response.flag("has_job_options");
                     apply(response, call.sentAt + Clock.millis(response.number("safe_ms")), onGrant);
                     version = response.text("version");
                 } catch (BatonException e) {
@@ -156,9 +170,10 @@ final class ShardSync {
         }
     }
 
-    /** Ends an ownership whose handler has returned, and retries for as long as the session lives. */
-    void release(Shard shard) {
-        context.threads.supervised(() -> sendRelease(shard)).run();
+    /** Ends an ownership whose handler has returned. */
+    void finish(Shard shard, String error) {
+        context.threads.supervised(shard.hold::discard).run();
+        release(shard, error);
         synchronized (this) {
             unfinished--;
             notifyAll();
@@ -166,21 +181,34 @@ final class ShardSync {
         }
     }
 
-    private void sendRelease(Shard shard) {
-        shard.hold.discard();
-        unreleased.add(Json.of("shard", shard.id()).with("fencing_token", shard.token()));
+    /** Ends an ownership on the server, once, and retries for as long as the session lives. */
+    void release(Shard shard, String error) {
+        if (shard.released.compareAndSet(false, true)) {
+            context.threads
+                    .supervised(() -> sendRelease(new Release(shard, Arguments.description(error))))
+                    .run();
+        }
+    }
+
+    private void sendRelease(Release release) {
+        unreleased.add(release);
         synchronized (releasing) {
-            List<Json> batch = unreleased.stream().limit(RELEASE_BATCH).toList();
+            List<Release> batch = unreleased.stream()
+                    .filter(other -> other.error().equals(release.error()))
+                    .limit(RELEASE_BATCH)
+                    .toList();
             while (!batch.isEmpty() && session.loss() == null) {
+                Json request = request()
+                        .with("shards", batch.stream().map(Release::message).toList())
+                        .with("error", tracksFailures && !release.error().isEmpty() ? release.error() : null);
                 try {
-                    session.run(context.transport.newCall(
-                            "/v1/shards/release", request().with("shards", batch)));
+                    session.run(context.transport.newCall("/v1/shards/release", request));
                     break;
                 } catch (BatonException e) {
                     pauseAfter("release", e);
                 }
             }
-            batch.forEach(sent -> unreleased.remove());
+            batch.forEach(unreleased::remove);
         }
     }
 

@@ -1,6 +1,7 @@
 package baton;
 
 import java.lang.System.Logger.Level;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -13,12 +14,16 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * A member of a shard group that runs a handler, in a thread of its own, for each shard it owns. It survives outages
- * and session losses. A handler that ends without being asked to is logged, and its shard is granted again after a
- * backoff.
+ * and session losses. A handler that ends without being asked to is logged and reported to the server, which moves
+ * its shard to another worker if possible.
  */
 public final class ShardWorker implements AutoCloseable {
     private static final long RESTART_DELAY_MIN = Clock.millis(500);
     private static final long RESTART_DELAY_MAX = Clock.millis(30_000);
+    /** How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up. */
+    private static final long HANDLER_WAIT = Clock.millis(2000);
+
+    private static final long HANDLER_CHECK_INTERVAL = Clock.millis(50);
     private static final LostException STOPPING =
             new LostException(LostException.Code.RELEASED, "the worker is stopping");
     /** The client, group and ID of each running worker. */
@@ -30,8 +35,9 @@ public final class ShardWorker implements AutoCloseable {
     private final Json registration;
     private final Shard.Handler handler;
     private final Task task;
-    /** The thread of each shard's latest ownership, which its successor waits for. */
-    private final Map<String, Thread> latest = new ConcurrentHashMap<>();
+    private final long stallTimeout;
+    /** The thread of each shard's running handler, which can outlive its ownership. */
+    private final Map<String, Thread> handlers = new ConcurrentHashMap<>();
 
     private final Map<String, Long> restartDelays = new ConcurrentHashMap<>();
     private final AtomicReference<Throwable> failure = new AtomicReference<>();
@@ -41,6 +47,7 @@ public final class ShardWorker implements AutoCloseable {
     public static final class Builder {
         private final ShardGroup group;
         private final Json registration = new Json();
+        private long stallTimeout;
 
         Builder(ShardGroup group) {
             this.group = group;
@@ -64,6 +71,15 @@ public final class ShardWorker implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Makes the worker give up a shard whose handler does not call {@link Shard#heartbeat} for this long. The
+         * handler gets the loss signal. Default: no timeout.
+         */
+        public Builder stallTimeout(Duration timeout) {
+            stallTimeout = Clock.millis(Arguments.positiveMillis("stallTimeout", timeout));
+            return this;
+        }
+
         /** Starts the worker in the background. */
         public ShardWorker start(Shard.Handler handler) {
             return new ShardWorker(this, Objects.requireNonNull(handler, "handler"));
@@ -76,6 +92,7 @@ public final class ShardWorker implements AutoCloseable {
         id = settings.registration.has("id") ? settings.registration.text("id") : "~" + UUID.randomUUID();
         registration = settings.registration.copy().with("id", id);
         this.handler = handler;
+        stallTimeout = settings.stallTimeout;
         task = new Task(context, "shard-worker");
         // Two such workers would share the session, and therefore every ownership.
         if (!RUNNING.add(identity())) {
@@ -177,42 +194,68 @@ public final class ShardWorker implements AutoCloseable {
     }
 
     private void start(ShardSync sync, Shard shard) {
-        Thread previous = latest.get(shard.id());
-        Thread thread = context.threads.create("shard", () -> {
+        Runnable own = () -> {
+            String error = "";
             try {
-                if (previous != null) {
-                    Threads.join(previous, Clock.NEVER);
-                }
-                long delay = handle(shard);
-                Threads.uninterruptibly(() -> shard.awaitStop(delay));
+                error = own(sync, shard);
             } finally {
-                sync.release(shard);
-                latest.remove(shard.id(), Thread.currentThread());
+                sync.finish(shard, error.isEmpty() ? shard.fault.getNow("") : error);
             }
-        });
-        latest.put(shard.id(), thread);
-        thread.start();
+        };
+        context.threads.create("shard", own).start();
     }
 
-    /** Runs the handler, and returns until when to keep the shard unless it is asked for. */
-    private long handle(Shard shard) {
-        long began = Clock.nowWithSuspend();
-        if (!shard.hold.isHeld() || shard.isStopping() || task.isStopping()) {
-            return Clock.NEVER;
-        }
-        Throwable thrown = null;
+    /** Works on a shard until it should be released. Returns the error to report, or "". */
+    private String own(ShardSync sync, Shard shard) {
         try {
-            task.enter();
-            shard.hold.nest();
-            shard.hold.beginWork();
-            shard.hold.check();
-            handler.handle(shard);
-        } catch (Exception | Error e) {
-            thrown = e;
+            boolean isFree = awaitPredecessor(shard);
+            if (!shard.hold.isHeld() || shard.isStopping() || task.isStopping()) {
+                Threads.uninterruptibly(() -> shard.awaitStop(Clock.NEVER));
+                return "";
+            } else if (!isFree) {
+                String error = "the handler of an earlier ownership is still running";
+                Threads.LOG.log(Level.WARNING, "giving up " + shard + " of " + group + ": " + error);
+                return error;
+            }
+            shard.fault.thenAccept(error -> context.threads.schedule(HANDLER_WAIT, () -> giveUp(sync, shard, error)));
+            return handle(sync, shard);
         } finally {
-            shard.hold.endWork();
+            handlers.remove(shard.id(), Thread.currentThread());
         }
+    }
+
+    /** Makes the calling thread the shard's handler. Returns false if an earlier handler does not end in time. */
+    private boolean awaitPredecessor(Shard shard) {
+        long deadline = Clock.after(HANDLER_WAIT);
+        while (true) {
+            Thread previous = handlers.putIfAbsent(shard.id(), Thread.currentThread());
+            if (previous == null) {
+                return true;
+            } else if (shard.isStopping() || Clock.until(deadline) <= 0) {
+                return false;
+            }
+            Threads.join(previous, Clock.after(HANDLER_CHECK_INTERVAL));
+        }
+    }
+
+    /** Keeps a handler that ignores its loss from blocking the shard's move. */
+    private void giveUp(ShardSync sync, Shard shard, String error) {
+        if (!shard.released.get()) {
+            Runnable release = () -> {
+                Threads.LOG.log(
+                        Level.WARNING, "giving up " + shard + " of " + group + ", whose handler hangs: " + error);
+                sync.release(shard, error);
+            };
+            context.threads.create("shard-release", release).start();
+        }
+    }
+
+    /** Runs the handler. Returns the error to report if it ended without being asked to, or else "". */
+    private String handle(ShardSync sync, Shard shard) {
+        long began = Clock.nowWithSuspend();
+        Throwable thrown = call(shard);
         LostException loss = shard.hold.loss();
+        shard.expectHeartbeats(0);
         if (loss != null) {
             Threads.LOG.log(Level.WARNING, shard + " of " + group + " is lost: " + loss.getMessage());
         }
@@ -227,10 +270,31 @@ public final class ShardWorker implements AutoCloseable {
         if (asked || Clock.now() - began >= RESTART_DELAY_MAX) {
             restartDelays.remove(shard.id());
         }
-        return asked
-                ? 0
-                : Clock.after(restartDelays.merge(
-                        shard.id(), RESTART_DELAY_MIN, (last, min) -> Math.min(2 * last, RESTART_DELAY_MAX)));
+        if (asked) {
+            return "";
+        } else if (!sync.tracksFailures()) {
+            long until = Clock.after(restartDelays.merge(
+                    shard.id(), RESTART_DELAY_MIN, (last, min) -> Math.min(2 * last, RESTART_DELAY_MAX)));
+            Threads.uninterruptibly(() -> shard.awaitStop(until));
+        }
+        return thrown == null ? "the handler returned early" : thrown.toString();
+    }
+
+    /** Returns what the handler has thrown, or null. */
+    private Throwable call(Shard shard) {
+        try {
+            shard.expectHeartbeats(stallTimeout);
+            task.enter();
+            shard.hold.nest();
+            shard.hold.beginWork();
+            shard.hold.check();
+            handler.handle(shard);
+            return null;
+        } catch (Exception | Error e) {
+            return e;
+        } finally {
+            shard.hold.endWork();
+        }
     }
 
     private void fail(Throwable error) {

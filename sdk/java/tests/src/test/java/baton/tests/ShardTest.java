@@ -177,4 +177,28 @@ class ShardTest {
         assertThrows(InvalidException.class, () -> ShardConfig.names(List.of()));
         assertThrows(InvalidException.class, () -> client.shards("bad", ShardConfig.sameShards()));
     }
+
+    @Test
+    void aHandlersErrorIsReported(Client client) throws Exception {
+        ShardGroup group = client.shards("reported", ShardConfig.count(1));
+        group.configure(ShardConfig.count(1));
+        group.work(shard -> {
+            throw new IllegalStateException("boom");
+        });
+        await(() ->
+                group.failures().stream().anyMatch(failure -> failure.error().contains("boom")));
+    }
+
+    @Test
+    void aStalledShardIsGivenUpAlthoughItsHandlerHangs(Client client) throws Exception {
+        ShardGroup group = client.shards("stalled", ShardConfig.count(1));
+        Probe hung = new Probe();
+        group.worker().stallTimeout(BRIEF).start(hung);
+        assertEquals(
+                LostException.Code.TIME_LIMIT,
+                hung.shards.take().whenLost().get().code());
+        await(() ->
+                group.failures().stream().anyMatch(failure -> failure.error().contains("no heartbeat")));
+        hung.finish.complete(null);
+    }
 }
