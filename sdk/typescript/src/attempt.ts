@@ -1,12 +1,14 @@
 // One attempt at a job: from its claim to the delivery of its outcome.
 
 import { Deferred, isAborted, onAbort, race, TIMED_OUT } from "./async.js";
+import { noJobOptions } from "./capability.js";
 import { Claim } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Closed, describeError, hasReason, Lost, messageOf, OutcomeUnknown } from "./errors.js";
 import { observe, type Outcome } from "./hooks.js";
-import { Job, JobFailed, type Encoding } from "./job.js";
+import { Job, JobFailed, Postpone } from "./job.js";
+import type { Encoding } from "./payload.js";
 import type { Session } from "./session.js";
 import { Tenure } from "./tenure.js";
 import { show } from "./validate.js";
@@ -76,7 +78,7 @@ export class Attempt {
     this.#source = source;
     this.#terms = terms;
     this.#message = message;
-    this.#job = new Job(message, source.encoding, this.claim, terms);
+    this.#job = new Job(host.core, message, source.encoding, this.claim, terms);
   }
 
   /** Whether waiting to start has used up half of the time that the server allows. */
@@ -219,6 +221,7 @@ export class Attempt {
       await this.#send("return").catch(() => undefined);
       throw loss;
     }
+    if (error instanceof Postpone) return this.#postpone(error.delay);
     if (claim.stop.signal.aborted) {
       await this.#send("return");
       return ["cancelled", error];
@@ -238,11 +241,27 @@ export class Attempt {
   /** The server decides, even after a loss: the session's deadline can pass while the claim is still valid. */
   async #acknowledge(loss: Lost | undefined): Promise<[Outcome]> {
     try {
-      await this.#send("acknowledge", { results: this.claim.results });
+      await this.#send("acknowledge", this.claim.effects.toFields(this.#terms.hasJobOptions));
       return ["ok"];
     } catch (error) {
       await this.#failRefused(error);
       throw loss && (error instanceof Lost || error instanceof Closed) ? loss : error;
+    }
+  }
+
+  async #postpone(delay: number): Promise<[Outcome]> {
+    if (!this.#terms.hasJobOptions) {
+      const error = noJobOptions("Postpone");
+      await this.#failRefused(new JobFailed(describeError(error), { retryIn: delay }));
+      throw error;
+    }
+    try {
+      // Without a delay, the job would keep its position and run again at once.
+      await this.#send("return", { delay_ms: Math.max(delay, 1) });
+      return ["postponed"];
+    } catch (error) {
+      await this.#failRefused(error);
+      throw error;
     }
   }
 

@@ -1,6 +1,7 @@
 // A worker's claim on a job, and its time limit.
 
 import { Stopwatch } from "./clock.js";
+import { Effects } from "./effects.js";
 import { Lost } from "./errors.js";
 import type { Session, TrackedClaim } from "./session.js";
 import { Tenure } from "./tenure.js";
@@ -14,7 +15,7 @@ export class Claim extends Tenure implements TrackedClaim {
   readonly token: bigint;
   /** Tells the handler to stop: on a loss, or after the grace period of a stopping worker. */
   readonly stop = new AbortController();
-  readonly results: object[] = [];
+  readonly effects = new Effects();
   #timeLimit: { age: Stopwatch; ms: number; slack: number; error: () => Lost } | undefined;
 
   constructor(
@@ -48,7 +49,13 @@ export class Claim extends Tenure implements TrackedClaim {
   }
 
   loss(): Lost | undefined {
-    return this.refresh() ?? (this.isEnded ? new Lost("CLAIM_ENDED", `the handler of job ${this.id} has returned`) : undefined);
+    return this.refresh() ?? (this.isEnded ? this.#ended() : undefined);
+  }
+
+  /** Returns the effects for a change. Throws `Lost` once they can no longer be sent. */
+  amend(): Effects {
+    if (this.isEnded) throw this.refresh() ?? this.#ended();
+    return this.effects;
   }
 
   /** Asks the handler to give up. The claim stays valid, so the handler may still finish the job. */
@@ -70,5 +77,9 @@ export class Claim extends Tenure implements TrackedClaim {
   protected override checkDeadline(): void {
     super.checkDeadline();
     if (this.#timeLimit && this.untilLimit + this.#timeLimit.slack <= 0) this.lose(this.#timeLimit.error());
+  }
+
+  #ended(): Lost {
+    return new Lost("CLAIM_ENDED", `the handler of job ${this.id} has returned`);
   }
 }

@@ -14,6 +14,7 @@ import { OPEN_PATH, RENEW_PATH } from "./session.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
 import { ShardGroup, type ShardConfig } from "./shard-group.js";
 import * as validate from "./validate.js";
+import { Worker, type Route, type WorkerOptions } from "./worker.js";
 
 const HEALTH_TIMEOUT = 2000;
 
@@ -107,6 +108,11 @@ export class Client implements AsyncDisposable {
   queue<T = unknown>(name: string, options?: QueueOptions): Queue<T>;
   queue<T>(name: string, options: QueueOptions = {}): Queue<T> {
     return new Queue(this.#core, name, options);
+  }
+
+  /** Starts one worker for up to 4096 queues, with one concurrency budget and one long poll. */
+  workQueues(routes: readonly Route[], options: WorkerOptions = {}): Worker {
+    return new Worker(this.#core, routes, options);
   }
 
   /** Returns a shard group. Its workers create it with `config` if it does not exist; see `ShardGroup.configure`. */

@@ -18,8 +18,8 @@ export interface Operation {
   readonly jobId?: string;
 }
 
-/** `cancelled` means that a waiter was aborted, or that the candidate, worker or client was stopped. */
-export type Outcome = "ok" | "busy" | "lost" | "cancelled" | "error";
+/** `cancelled` means that a waiter was aborted, or that the candidate, worker or client was stopped. Only a job is `postponed`. */
+export type Outcome = "ok" | "busy" | "lost" | "cancelled" | "error" | "postponed";
 
 /** Receives the outcome of an operation, exactly once. */
 export type Completion = (outcome: Outcome, error?: unknown) => void;

@@ -1,43 +1,16 @@
 // Jobs as handlers and operators see them.
 
 import type { Terms } from "./attempt.js";
+import { noJobOptions } from "./capability.js";
 import type { Claim } from "./claim.js";
-import { Invalid, messageOf } from "./errors.js";
+import type { Core } from "./core.js";
 import type { Value } from "./kv.js";
+import { decodePayload, encodePayload, type Encoding } from "./payload.js";
+import { ProgressReporter } from "./progress.js";
+import { encodeJob, PUSH_RULES, type PushOptions } from "./push.js";
+import type { Queue } from "./queue.js";
 import * as validate from "./validate.js";
 import * as wire from "./wire.js";
-
-/** How a queue converts payloads: any JSON value, a string, or a `Uint8Array`. */
-export type Encoding = "json" | "text" | "bytes";
-
-/** @internal */
-export function encodePayload(payload: unknown, encoding: Encoding): wire.Content {
-  if (encoding === "json") return { text: toJson(payload) };
-  (encoding === "text" ? validate.text : validate.content)(payload, "payload");
-  return wire.toContent(payload as Value);
-}
-
-/** @internal */
-export function decodePayload(bytes: Uint8Array, encoding: Encoding, owner: string): unknown {
-  if (encoding === "bytes") return bytes;
-  try {
-    const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
-    return encoding === "json" ? JSON.parse(text) : text;
-  } catch (cause) {
-    throw new Invalid(`the payload of ${owner} does not have the encoding "${encoding}": ${messageOf(cause)}`, { cause });
-  }
-}
-
-function toJson(payload: unknown): string {
-  try {
-    if (payload instanceof Uint8Array) throw new Error('use the encoding "bytes" for binary data');
-    const json = JSON.stringify(payload) as string | undefined;
-    if (json === undefined) throw new Error("must be a JSON value");
-    return json;
-  } catch (cause) {
-    throw new Invalid(`invalid payload ${validate.show(payload)}: ${messageOf(cause)}`, { cause });
-  }
-}
 
 /** A job in any state. */
 export class JobInfo<T> {
@@ -50,8 +23,9 @@ export class JobInfo<T> {
   readonly group: string;
   /** Deduplication key, or empty. */
   readonly key: string;
-  /** When the job was pushed, if its producer recorded that. */
+  /** When the job was pushed, if its producer recorded that. For the job of a schedule, the time of its tick. */
   readonly enqueuedAt: Date | undefined;
+  readonly headers: Readonly<Record<string, string>>;
   /** The payload as it is stored. */
   readonly bytes: Uint8Array;
   readonly #encoding: Encoding;
@@ -65,6 +39,7 @@ export class JobInfo<T> {
     this.group = job.group ?? "";
     this.key = job.key ?? "";
     this.enqueuedAt = wire.toDate(job.enqueued_ms);
+    this.headers = job.headers ?? {};
     this.bytes = wire.fromContent(job);
     this.#encoding = encoding;
   }
@@ -77,21 +52,31 @@ export class JobInfo<T> {
 
 /** A claimed job. Delivery is at least once. */
 export class Job<T> extends JobInfo<T> {
+  /** Name of the job's queue. */
+  readonly queue: string;
   /** Fencing token of the claim. */
   readonly token: bigint;
   /** Aborts with `Lost` after a loss, the time limit, or a stopping worker's grace period. Throw to give up. */
   readonly signal: AbortSignal;
   /** Attempts after which the job is dead-lettered: its own limit, or else that of the worker or the queue's policy. */
   readonly maxAttempts: number;
+  readonly #core: Core;
   readonly #claim: Claim;
+  readonly #encoding: Encoding;
+  readonly #hasJobOptions: boolean;
+  #progress: ProgressReporter | undefined;
 
   /** @internal */
-  constructor(job: wire.Job, encoding: Encoding, claim: Claim, terms: Terms) {
+  constructor(core: Core, job: wire.Job, encoding: Encoding, claim: Claim, terms: Terms) {
     super(job, encoding);
+    this.queue = claim.queue;
     this.token = claim.token;
     this.signal = claim.stop.signal;
     this.maxAttempts = job.max_attempts || terms.maxAttempts;
+    this.#core = core;
     this.#claim = claim;
+    this.#encoding = encoding;
+    this.#hasJobOptions = terms.hasJobOptions;
   }
 
   /** Milliseconds until the claim is lost unless a renewal succeeds, capped by the time limit. 0 once `signal` has aborted. */
@@ -110,7 +95,42 @@ export class Job<T> extends JobInfo<T> {
   setResult(key: string, value: Value): void {
     validate.nonEmpty(key, "key");
     validate.content(value, "value");
-    this.#claim.results.push({ key, ...wire.toContent(value) });
+    this.#claim.effects.results.push({ key, ...wire.toContent(value) });
+  }
+
+  /**
+   * Sets the output that `Queue.wait` returns, in the queue's encoding. Throws `Invalid` above 64 KiB, and `Lost` after the handler
+   * has returned. The output is kept only if the queue's policy has a `completedRetention`.
+   */
+  setOutput(value: unknown): void {
+    this.#claim.amend().setOutput(encodePayload(value, this.#encoding, "output"));
+  }
+
+  /** Publishes the job's progress for `Queue.job`. Never throws: the latest value is written in the background, at most once a second. */
+  reportProgress(percent: number, message = ""): void {
+    if (this.#hasJobOptions) (this.#progress ??= new ProgressReporter(this.#core.transport, this.#claim)).report(percent, message);
+  }
+
+  /**
+   * Adds a follow-up: a job that is pushed atomically with the acknowledgement, and thus exactly once. If the server refuses it, the
+   * attempt fails. It inherits the headers `traceparent`, `tracestate` and `baggage` unless it has its own. A queue that is given by
+   * name gets JSON, except that the job's own queue keeps its encoding.
+   *
+   * Does no IO. Throws `Invalid` beyond 1000 follow-ups or 1 MiB in total, and `Lost` after the handler has returned.
+   */
+  thenPush<Target extends Queue<unknown> | string>(
+    queue: Target,
+    payload: Target extends Queue<infer Payload> ? Payload : unknown,
+    options: PushOptions = {},
+  ): void {
+    const target: { name: string; encoding: Encoding } =
+      typeof queue === "string" ? { name: queue, encoding: queue === this.queue ? this.#encoding : "json" } : queue;
+    validate.rule("a Queue or its name", () => validate.isObject(target) && "encoding" in target)(queue, "queue");
+    validate.nonEmpty(target.name, "queue name");
+    validate.options(options, PUSH_RULES);
+    if (!this.#hasJobOptions) throw noJobOptions("thenPush");
+    const job = encodeJob(target, { ...options, payload }, this.#core.settings.pushMiddleware);
+    this.#claim.amend().addFollowUp(target.name, job, this.headers);
   }
 }
 
@@ -131,11 +151,24 @@ export class JobFailed extends Error {
   constructor(message: string, options: JobFailedOptions = {}) {
     validate.options(options, {
       permanent: validate.flag,
-      retryIn: validate.millis(0, Number.MAX_SAFE_INTEGER),
+      retryIn: validate.duration,
       cause: () => undefined,
     });
     super(message, options);
     this.permanent = options.permanent ?? false;
     this.retryIn = options.retryIn;
+  }
+}
+
+/** Thrown by a handler to run its job again after a delay, without using an attempt. */
+export class Postpone extends Error {
+  override readonly name = "Postpone";
+  /** In milliseconds. */
+  readonly delay: number;
+
+  constructor(delay: number) {
+    validate.duration(delay, "delay");
+    super(`the job is postponed by ${delay} ms`);
+    this.delay = delay;
   }
 }

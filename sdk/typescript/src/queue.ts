@@ -1,37 +1,27 @@
 // The producer's and operator's side of a job queue.
 
 import { pushInParts } from "./bulk.js";
-import type { Core } from "./core.js";
-import { encodePayload, JobInfo, type Encoding } from "./job.js";
+import { requireJobOptions } from "./capability.js";
+import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import { JobInfo } from "./job.js";
+import { JobDead, JobStatus, lookUp, waitForEnd, type JobFilter, type JobState } from "./job-status.js";
+import { encodePayload, type Encoding } from "./payload.js";
+import { encodeJob, gatedOption, PUSH_RULES, type EncodedJob, type NewJob, type PushOptions } from "./push.js";
 import { Schedule, type ScheduleMessage, type ScheduleOptions } from "./schedule.js";
+import { POLL_WAIT, type CallOptions } from "./transport.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
-import { Worker, type Handler, type WorkerOptions } from "./worker.js";
+import { Route, Worker, type Handler, type RouteOptions, type WorkerOptions } from "./worker.js";
 
 export interface QueueOptions {
   /** Default: `json`. */
   encoding?: Encoding | undefined;
 }
 
-export interface PushOptions {
-  /** From 0 (first) to 65535 (last). Default: 1000. */
-  priority?: number | undefined;
-  /** Time in milliseconds before the job becomes available. Cannot be combined with `group`. */
-  delay?: number | undefined;
-  /** Ordering group. The jobs of one group run one at a time, in push order. */
-  group?: string | undefined;
-  /** Deduplication key. Nothing is pushed while the queue has a job with this key. */
-  key?: string | undefined;
-}
-
-export interface NewJob<T> extends PushOptions {
-  payload: T;
-}
-
 export interface Pushed {
   /** ID of the new job, or of the existing one. */
   id: string;
-  /** Whether a job with the same key already existed. */
+  /** Whether no job was added, because one with the same key exists. */
   existed: boolean;
 }
 
@@ -43,6 +33,8 @@ export interface QueueStats {
   /** Jobs behind an earlier job of their group. */
   blocked: number;
   dead: number;
+  /** Acknowledged jobs that the policy's `completedRetention` keeps. */
+  completed: number;
   idleWorkers: number;
 }
 
@@ -61,22 +53,39 @@ export interface QueuePolicy {
   deadRetention?: number;
   /** Maximum number of claimed jobs, over all workers. */
   concurrency?: number;
+  /** How long an acknowledged job and its output are kept. Default: not at all. */
+  completedRetention?: number;
+  /** Maximum number of claims per `ratePeriod`, over all workers. */
+  rateLimit?: number;
+  /** Default: 1 s. */
+  ratePeriod?: number;
+}
+
+/** A queue's settings and job counts. */
+export interface QueueInfo {
+  stats: QueueStats;
+  policy: QueuePolicy;
+  paused: boolean;
+  /** How long the oldest available job has waited, in milliseconds. */
+  oldestAge: number | undefined;
 }
 
 /** Changes to a policy. Null restores a setting's default. */
 export type QueuePolicyChanges = { [Setting in keyof QueuePolicy]?: number | null | undefined };
 
-const DURATION = validate.millis(0, Number.MAX_SAFE_INTEGER);
-const PUSH_RULES = { priority: validate.priority, delay: DURATION, group: validate.text, key: validate.text };
-const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule }> = {
+const STATE = validate.oneOf("AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED");
+const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; needsJobOptions?: true }> = {
   attempts: { field: "attempts", rule: validate.integer(1) },
-  backoff: { field: "backoff_ms", rule: DURATION },
-  backoffMax: { field: "backoff_max_ms", rule: DURATION },
+  backoff: { field: "backoff_ms", rule: validate.duration },
+  backoffMax: { field: "backoff_max_ms", rule: validate.duration },
   jitterPercent: { field: "jitter_percent", rule: validate.integer(0, 100) },
   timeLimit: { field: "time_limit_ms", rule: validate.millis(1) },
   capacity: { field: "capacity", rule: validate.integer(0, Number.MAX_SAFE_INTEGER) },
-  deadRetention: { field: "dead_retention_ms", rule: DURATION },
+  deadRetention: { field: "dead_retention_ms", rule: validate.duration },
   concurrency: { field: "concurrency", rule: validate.integer(1) },
+  completedRetention: { field: "completed_retention_ms", rule: validate.duration, needsJobOptions: true },
+  rateLimit: { field: "rate_limit", rule: validate.integer(1), needsJobOptions: true },
+  ratePeriod: { field: "rate_period_ms", rule: validate.duration, needsJobOptions: true },
 };
 const SETTINGS = Object.keys(POLICY) as (keyof QueuePolicy)[];
 
@@ -85,8 +94,8 @@ type Numbers = Partial<Record<string, string | number>>;
 /** A job queue whose payloads have the type `T`. A queue needs no prior creation. */
 export class Queue<T> {
   readonly name: string;
+  readonly encoding: Encoding;
   readonly #core: Core;
-  readonly #encoding: Encoding;
 
   /** @internal */
   constructor(core: Core, name: string, options: QueueOptions) {
@@ -94,13 +103,15 @@ export class Queue<T> {
     validate.options(options, { encoding: validate.oneOf("json", "text", "bytes") });
     this.name = name;
     this.#core = core;
-    this.#encoding = options.encoding ?? "json";
+    this.encoding = options.encoding ?? "json";
   }
 
   /** Enqueues a job, once even if the request is retried. */
   async push(payload: T, options: PushOptions = {}): Promise<Pushed> {
     validate.options(options, PUSH_RULES);
-    return toPushed(await this.#write("push", this.#encode({ ...options, payload })));
+    const job = this.#encode({ ...options, payload });
+    await this.#checkOptions([job]);
+    return toPushed(await this.#write("push", job));
   }
 
   /**
@@ -110,6 +121,7 @@ export class Queue<T> {
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
     validate.listOf((job) => validate.options(job as NewJob<T>, { ...PUSH_RULES, payload: () => undefined }))(jobs, "jobs");
     const encoded = jobs.map((job) => this.#encode(job));
+    await this.#checkOptions(encoded);
     return pushInParts(encoded, async (part) => {
       const response = await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: part });
       return response.jobs?.map(toPushed) ?? [];
@@ -118,32 +130,93 @@ export class Queue<T> {
 
   /** Starts a worker that calls `handler` for each job. */
   work(handler: Handler<T>, options: WorkerOptions<T> = {}): Worker<T> {
-    return new Worker(this.#core, this.name, this.#encoding, handler, options);
+    return new Worker(this.#core, [this.route(handler)], options);
+  }
+
+  /** Pairs the queue with a handler, for `Client.workQueues`. */
+  route(handler: Handler<T>, options: RouteOptions = {}): Route {
+    return new Route({ queue: this.name, encoding: this.encoding, handler: handler as Handler<unknown> }, options);
+  }
+
+  /** Returns a job in any state. Rejects with `NotFound` if it was cancelled, or acknowledged and not kept by `completedRetention`. */
+  async job(id: string): Promise<JobStatus<T>> {
+    validate.nonEmpty(id, "id");
+    return new JobStatus(await lookUp(this.#core, "job", { queue: this.name, id }), this.encoding);
+  }
+
+  /** Yields the jobs that match `filter`. Reads them in pages, which are not one snapshot. */
+  async *jobs(filter: JobFilter = {}): AsyncGenerator<JobStatus<T>, void> {
+    validate.options(filter, { state: STATE, error: validate.text });
+    const { state = "AVAILABLE", error } = filter;
+    await this.#checkStates([state]);
+    if (error) await requireJobOptions(this.#core, "the filter error");
+    type Page = { jobs?: wire.JobInfo[]; next?: string };
+    let page: Page = {};
+    do {
+      const body = { queue: this.name, state, error: error || undefined, after: page.next };
+      page = await this.#core.transport.call<Page>("/v1/queue/jobs", body);
+      for (const info of page.jobs ?? []) yield new JobStatus(info, this.encoding);
+    } while (page.next);
+  }
+
+  /**
+   * Waits through retries and outages until a job is completed, and returns its output, or undefined if it has none. The queue's policy
+   * must have a `completedRetention`. Rejects with `JobDead`, with `NotFound` like `job`, or with `Busy` after `timeout`. `Output` is not
+   * checked at run time.
+   */
+  async wait<Output = unknown>(id: string, options: WaitOptions = {}): Promise<Output> {
+    validate.nonEmpty(id, "id");
+    validate.options(options, WAIT_RULES);
+    const job = new JobStatus(await waitForEnd(this.#core, { queue: this.name, id }, options), this.encoding);
+    if (job.state === "DEAD") throw new JobDead(this.name, job);
+    return job.output as Output;
   }
 
   async stats(): Promise<QueueStats> {
-    const stats = await this.#core.transport.call<Numbers>("/v1/queue/stats", { queue: this.name });
-    const count = (field: string): number => Number(stats[field] ?? 0);
-    return {
-      available: count("free"),
-      claimed: count("taken"),
-      delayed: count("delayed"),
-      blocked: count("behind"),
-      dead: count("dead"),
-      idleWorkers: count("waiting"),
-    };
+    return toStats(await this.#core.transport.call<Numbers>("/v1/queue/stats", { queue: this.name }));
+  }
+
+  /** Returns the stored policy, the pause state and the job counts. */
+  async info(): Promise<QueueInfo> {
+    type Response = { stats?: Numbers; policy?: Numbers; paused?: boolean; oldest_age_ms?: string };
+    const response = await this.#core.transport.call<Response>("/v1/queue/get", { queue: this.name });
+    const { stats, policy, paused = false, oldest_age_ms: age } = response;
+    return { stats: toStats(stats), policy: toPolicy(policy), paused, oldestAge: age === undefined ? undefined : Number(age) };
+  }
+
+  /** Stops the delivery of jobs until `resume`. Pushes are still accepted, and running jobs can finish. */
+  async pause(): Promise<void> {
+    await this.#write("pause", {});
+  }
+
+  async resume(): Promise<void> {
+    await this.#write("resume", {});
+  }
+
+  /**
+   * Deletes the jobs in the given states, by default in all except `CLAIMED`, and returns how many it deleted. Keeps the policy and the
+   * schedules. A call that fails may have deleted some jobs.
+   */
+  async purge(states?: readonly JobState[]): Promise<number> {
+    if (states !== undefined) validate.listOf(STATE)(states, "states");
+    // To the server, an empty list means the default.
+    if (states?.length === 0) return 0;
+    await this.#checkStates(states ?? []);
+    // The server responds only after it has deleted every batch.
+    return Number((await this.#write<{ purged?: string }>("purge", { states }, { wait: POLL_WAIT })).purged ?? 0);
   }
 
   /** Changes the given settings, and returns the stored policy. */
   async setPolicy(changes: QueuePolicyChanges): Promise<QueuePolicy> {
     const rules = Object.fromEntries(SETTINGS.map((name) => [name, validate.nullable(POLICY[name].rule)]));
     validate.options(changes, rules as Record<keyof QueuePolicy, validate.Rule>);
-    const { policy = {} } = await this.#write<{ policy?: Numbers }>("policy", {
+    const gated = SETTINGS.find((name) => POLICY[name].needsJobOptions && changes[name] !== undefined);
+    if (gated) await requireJobOptions(this.#core, `the setting ${gated}`);
+    const { policy } = await this.#write<{ policy?: Numbers }>("policy", {
       policy: Object.fromEntries(SETTINGS.map((name) => [POLICY[name].field, changes[name] ?? undefined])),
       unset: SETTINGS.filter((name) => changes[name] === null).map((name) => POLICY[name].field),
     });
-    const stored = SETTINGS.filter((name) => POLICY[name].field in policy);
-    return Object.fromEntries(stored.map((name) => [name, Number(policy[POLICY[name].field])]));
+    return toPolicy(policy);
   }
 
   /** Yields the jobs in the dead-letter queue. */
@@ -156,7 +229,7 @@ export class Queue<T> {
       if (jobs.length === 0) return;
       for (const { job = {} } of jobs) {
         after = job.id ?? "";
-        yield new JobInfo(job, this.#encoding);
+        yield new JobInfo(job, this.encoding);
       }
     }
   }
@@ -177,7 +250,7 @@ export class Queue<T> {
 
   /**
    * Creates or replaces a schedule, which pushes a job with `payload` at each tick. `cron` may start with a field for the seconds.
-   * A paused schedule stays paused.
+   * The job's `enqueuedAt` is the time of its tick. A paused schedule stays paused.
    */
   async setSchedule(name: string, cron: string, payload: T, options: ScheduleOptions = {}): Promise<Schedule<T>> {
     validate.nonEmpty(cron, "cron");
@@ -188,7 +261,7 @@ export class Queue<T> {
       overlap: validate.oneOf("ALLOW", "FORBID", "SERIALIZE"),
     });
     const { timeZone, ...fields } = options;
-    return this.#setSchedule(name, { cron, time_zone: timeZone, ...fields, ...encodePayload(payload, this.#encoding) });
+    return this.#setSchedule(name, { cron, time_zone: timeZone, ...fields, ...encodePayload(payload, this.encoding) });
   }
 
   /** Suspends a schedule. Ticks that pass meanwhile push no job. */
@@ -214,23 +287,50 @@ export class Queue<T> {
     let page: Page = {};
     do {
       page = await this.#core.transport.call<Page>("/v1/schedule/list", { queue: this.name, after: page.next });
-      for (const message of page.schedules ?? []) yield new Schedule(message, this.#encoding);
+      for (const message of page.schedules ?? []) yield new Schedule(message, this.encoding);
     } while (page.next);
   }
 
   async #setSchedule(name: string, fields: object): Promise<Schedule<T>> {
     validate.nonEmpty(name, "schedule name");
     const schedule = { queue: this.name, name, ...fields };
-    return new Schedule(await this.#core.transport.write<ScheduleMessage>("/v1/schedule/set", { schedule }), this.#encoding);
+    return new Schedule(await this.#core.transport.write<ScheduleMessage>("/v1/schedule/set", { schedule }), this.encoding);
   }
 
-  #encode({ payload, priority, delay, group, key }: NewJob<T>): object {
-    return { ...encodePayload(payload, this.#encoding), priority, delay_ms: delay, group, key };
+  #encode(job: NewJob<T>): EncodedJob {
+    return encodeJob(this, job, this.#core.settings.pushMiddleware);
   }
 
-  #write<Response extends object>(action: string, fields: object): Promise<Response> {
-    return this.#core.transport.write(`/v1/queue/${action}`, { queue: this.name, ...fields });
+  async #checkOptions(jobs: readonly EncodedJob[]): Promise<void> {
+    const option = gatedOption(jobs);
+    if (option) await requireJobOptions(this.#core, `the option ${option}`);
   }
+
+  async #checkStates(states: readonly JobState[]): Promise<void> {
+    if (states.includes("COMPLETED")) await requireJobOptions(this.#core, "the state COMPLETED");
+  }
+
+  #write<Response extends object>(action: string, fields: object, options?: CallOptions): Promise<Response> {
+    return this.#core.transport.write(`/v1/queue/${action}`, { queue: this.name, ...fields }, options);
+  }
+}
+
+function toStats(stats: Numbers = {}): QueueStats {
+  const count = (field: string): number => Number(stats[field] ?? 0);
+  return {
+    available: count("free"),
+    claimed: count("taken"),
+    delayed: count("delayed"),
+    blocked: count("behind"),
+    dead: count("dead"),
+    completed: count("completed"),
+    idleWorkers: count("waiting"),
+  };
+}
+
+function toPolicy(policy: Numbers = {}): QueuePolicy {
+  const stored = SETTINGS.filter((name) => POLICY[name].field in policy);
+  return Object.fromEntries(stored.map((name) => [name, Number(policy[POLICY[name].field])]));
 }
 
 function toPushed({ id = "", existed = false }: Partial<Pushed>): Pushed {

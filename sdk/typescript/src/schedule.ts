@@ -1,6 +1,6 @@
 // Schedules, which push a job to their queue at each tick.
 
-import { decodePayload, type Encoding } from "./job.js";
+import { decodePayload, type Encoding } from "./payload.js";
 import { fromContent, toDate, type Content } from "./wire.js";
 
 /** Which ticks push a job after an outage: the latest if it is at most 30 s late, the latest, or all. */
@@ -45,6 +45,7 @@ export interface ScheduleMessage {
   last_run?: { scheduled_ms?: string; job?: string; result?: ScheduleRun["result"]; detail?: string };
   last_success_ms?: string;
   failures?: number;
+  skips?: number;
   problem?: string;
 }
 
@@ -63,6 +64,8 @@ export class Schedule<T> {
   readonly lastSuccess: Date | undefined;
   /** Number of failures since the last success. */
   readonly failures: number;
+  /** Number of consecutive ticks that were skipped, up to the latest one. */
+  readonly skips: number;
   /** Why the schedule cannot run, or empty. */
   readonly problem: string;
   /** The payload as it is stored. */
@@ -83,6 +86,7 @@ export class Schedule<T> {
     this.lastRun = scheduledAt && { scheduledAt, jobId: run.job ?? "", result: run.result ?? "UNKNOWN", detail: run.detail ?? "" };
     this.lastSuccess = toDate(status.last_success_ms);
     this.failures = status.failures ?? 0;
+    this.skips = status.skips ?? 0;
     this.problem = status.problem ?? "";
     this.bytes = fromContent(schedule);
     this.#encoding = encoding;

@@ -5,6 +5,7 @@ import { basename } from "node:path";
 
 import { Invalid } from "./errors.js";
 import type { Hook } from "./hooks.js";
+import type { PushMiddleware } from "./push.js";
 import * as validate from "./validate.js";
 
 /** Receives the problems that background work cannot throw to a caller. `console` and most logging libraries fit. */
@@ -48,6 +49,8 @@ export interface ClientOptions {
   stopMargin?: number | undefined;
   /** Observers for metrics and tracing, called in order. */
   hooks?: readonly Hook[] | undefined;
+  /** Functions that edit the headers of each pushed job and follow-up, called in order. */
+  pushMiddleware?: readonly PushMiddleware[] | undefined;
   /** Default: `console.warn` for warnings, and nothing else. */
   logger?: Logger | undefined;
 }
@@ -71,6 +74,7 @@ export interface Settings {
   closeTimeout: number;
   stopMargin: number;
   hooks: readonly Hook[];
+  pushMiddleware: readonly PushMiddleware[];
   warn: (message: string) => void;
   info: (message: string) => void;
 }
@@ -98,6 +102,7 @@ export function resolveSettings(given: ClientOptions): Settings {
     closeTimeout: validate.millis(0),
     stopMargin: validate.millis(0),
     hooks: validate.listOf(validate.rule("an object whose onState and start are methods, if present", isHook)),
+    pushMiddleware: validate.listOf(validate.callable),
     logger: validate.rule("an object with a warn method", (v) => validate.isObject(v) && typeof v.warn === "function"),
   });
   const tls = resolveTls(given);
@@ -128,6 +133,7 @@ export function resolveSettings(given: ClientOptions): Settings {
     closeTimeout: given.closeTimeout ?? variable("CLOSE_TIMEOUT", parseDurationOrZero, ["BATON_"]) ?? 30_000,
     stopMargin,
     hooks: [...(given.hooks ?? [])],
+    pushMiddleware: [...(given.pushMiddleware ?? [])],
     warn: log("warn"),
     info: log("info"),
   };

@@ -23,6 +23,8 @@ const CONGESTION_FACTOR = 20;
 const CONGESTION_DELAY_MAX = 5000;
 /** Interval between the keepalives of a stream, except for a session with a short TTL. */
 export const KEEPALIVE_INTERVAL = 10_000;
+/** Time for which a member holds a long poll. */
+export const POLL_WAIT = 20_000;
 
 export interface CallOptions {
   /** Time for all attempts. Default: the client's `commandTimeout`, plus `wait`. */

@@ -40,6 +40,7 @@ export const callable = rule("a function", (value) => typeof value === "function
 export const signal = rule("an AbortSignal", (value) => value instanceof AbortSignal);
 export const timeout = rule("a number of milliseconds, at least 0", (value) => typeof value === "number" && value >= 0);
 export const priority = integer(0, 65535);
+export const duration = millis(0, Number.MAX_SAFE_INTEGER);
 export const attributes = rule(
   "a plain object whose values are strings",
   (value) => isObject(value) && !(value instanceof Map) && Object.entries(value).flat().every(isText),

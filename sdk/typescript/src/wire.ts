@@ -1,6 +1,7 @@
 // The JSON form of the messages that several modules share. 64-bit integers are strings, and default values are omitted.
 
 import { Lost, type LostCode } from "./errors.js";
+import type { JobState } from "./job-status.js";
 import type { KeyValue } from "./kv.js";
 
 export interface LostMessage {
@@ -54,11 +55,22 @@ export interface Job extends Content {
   max_attempts?: number;
   time_limit_ms?: number;
   isolated?: boolean;
+  headers?: Record<string, string>;
 }
 
 export interface JobInfo {
   job?: Job;
+  state?: JobState;
+  priority?: number;
+  due_ms?: string;
+  died_ms?: string;
+  completed_ms?: string;
+  worker?: string;
   time_left_ms?: string;
+  progress?: { percent?: number; message?: string };
+  failures?: { attempt?: number; error?: string; stack_trace?: string; failed_ms?: string; worker?: string }[];
+  output?: Content;
+  follow_ups?: { queue: string; id: string }[];
 }
 
 /** The server truncates errors and progress messages to this many characters. */
@@ -83,6 +95,10 @@ export function toContent(value: string | Uint8Array): Content {
 
 export function fromContent({ text = "", data }: Content): Uint8Array {
   return data === undefined ? Buffer.from(text) : Buffer.from(data, "base64");
+}
+
+export function contentSize({ text = "", data }: Content): number {
+  return data === undefined ? Buffer.byteLength(text) : Buffer.byteLength(data, "base64");
 }
 
 export function toDate(unixMs: string | undefined): Date | undefined {

@@ -4,20 +4,20 @@ import { randomUUID } from "node:crypto";
 
 import { after, Deferred, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
 import { Attempt, START_WITHIN, type Host, type Source, type Terms } from "./attempt.js";
+import { requireJobOptions } from "./capability.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Invalid, isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
-import type { Encoding, Job } from "./job.js";
+import type { Job } from "./job.js";
 import { paced } from "./pacing.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
 import { onTermination } from "./termination.js";
-import { ATTEMPT_TIMEOUT } from "./transport.js";
+import { ATTEMPT_TIMEOUT, backoff, POLL_WAIT } from "./transport.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
 const NEXT_PATH = "/v1/queue/next";
-const POLL_WAIT = 20_000;
 const BATCH_MAX = 60;
 const DEFAULT_ATTEMPTS = 25;
 const DEFAULT_GRACE = 30_000;
@@ -30,6 +30,32 @@ const LAST_DELIVERY_TIMEOUT = 2 * ATTEMPT_TIMEOUT;
 
 /** Processes a job. Returning acknowledges the job, and throwing fails it. */
 export type Handler<T> = (job: Job<T>) => unknown;
+
+/** Wraps a handler. It must await or return `next()`, and its own result decides the job's outcome. */
+export type Middleware<T = unknown> = (job: Job<T>, next: () => Promise<unknown>) => unknown;
+
+export interface RouteOptions {
+  /** Share of the claims, relative to the worker's other queues that have jobs. Default: 1. */
+  weight?: number | undefined;
+}
+
+/** A queue with its handler, for `Client.workQueues`. `Queue.route` creates it. */
+export class Route {
+  /** Name of the queue. */
+  readonly queue: string;
+  readonly weight: number;
+  /** @internal */
+  readonly source: Source;
+
+  /** @internal */
+  constructor(source: Source, options: RouteOptions) {
+    validate.callable(source.handler, "handler");
+    validate.options(options, { weight: validate.integer(1) });
+    this.queue = source.queue;
+    this.weight = options.weight ?? 1;
+    this.source = source;
+  }
+}
 
 export interface WorkerOptions<T = unknown> {
   /** Maximum number of concurrent handler calls. Default: 1. */
@@ -47,6 +73,8 @@ export interface WorkerOptions<T = unknown> {
    * returns the jobs of the handlers that are still running, and stops without them. Default: false.
    */
   handleSignals?: boolean | undefined;
+  /** Wraps each handler call. The first middleware is the outermost. */
+  middleware?: readonly Middleware<T>[] | undefined;
   /** Receives the errors of handlers, lost claims and failed polls. Default: the client's logger. */
   onError?: ((error: unknown, job?: Job<T>) => unknown) | undefined;
 }
@@ -57,11 +85,12 @@ interface NextResponse {
   has_job_options?: boolean;
 }
 
-/** Processes the jobs of a queue until it is stopped. It survives outages and session loss, and keeps the process alive. */
+/** Processes the jobs of one or more queues until it is stopped. It survives outages and session loss, and keeps the process alive. */
 export class Worker<T = unknown> implements AsyncDisposable {
   readonly #core: Core;
   readonly #host: Host;
-  readonly #source: Source;
+  readonly #sources = new Map<string, Source>();
+  readonly #weights: { queue: string; weight: number }[];
   readonly #options: WorkerOptions<T>;
   readonly #stopping = new AbortController();
   readonly #graceOver = new AbortController();
@@ -75,16 +104,19 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #done: Promise<void>;
   #grace: number;
   #slotFreed = new Deferred();
-  /** Undefined until a response has had the queue's policy. */
+  /** The terms of the latest response. A worker of several queues reads them anew with each selection. */
   #terms: Terms | undefined;
+  /** Number of consecutive selections whose jobs other workers have claimed first. */
+  #misses = 0;
   /** Number of jobs that can start in time, judging by the previous batch. */
   #batchMax = BATCH_MAX;
   #isTerminating = false;
   #isDone = false;
 
   /** @internal */
-  constructor(core: Core, queue: string, encoding: Encoding, handler: Handler<T>, options: WorkerOptions<T>) {
-    validate.callable(handler, "handler");
+  constructor(core: Core, routes: readonly Route[], options: WorkerOptions<T>) {
+    validate.listOf(validate.rule("a result of Queue.route", (route) => route instanceof Route))(routes, "routes");
+    if (routes.length === 0) throw new Invalid("invalid routes []: must have at least one route");
     validate.options(options, {
       concurrency: validate.integer(1),
       attempts: validate.integer(1),
@@ -92,11 +124,16 @@ export class Worker<T = unknown> implements AsyncDisposable {
       grace: validate.timeout,
       signal: validate.signal,
       handleSignals: validate.flag,
+      middleware: validate.listOf(validate.callable),
       onError: validate.callable,
     });
     core.closing.throwIfAborted();
     this.#core = core;
-    this.#source = { queue, encoding, handler: handler as Handler<unknown> };
+    for (const { queue, source } of routes) {
+      if (this.#sources.has(queue)) throw new Invalid(`invalid routes: queue ${validate.show(queue)} must have only one route`);
+      this.#sources.set(queue, { ...source, handler: wrap(source.handler, (options.middleware ?? []) as Middleware[]) });
+    }
+    this.#weights = routes.map(({ queue, weight }) => ({ queue, weight }));
     this.#host = {
       core,
       enclosing: this.#enclosing,
@@ -185,22 +222,53 @@ export class Worker<T = unknown> implements AsyncDisposable {
     }
   }
 
+  get #concurrency(): number {
+    return this.#options.concurrency ?? 1;
+  }
+
+  /** The queue of a worker that has only one. */
+  get #only(): Source | undefined {
+    return this.#sources.size === 1 ? [...this.#sources.values()][0] : undefined;
+  }
+
   /** Waits for a free slot, or claims jobs for the free slots. */
   async #step(): Promise<void> {
+    const only = this.#only;
+    if (this.#running.size === this.#concurrency) await race((this.#slotFreed = new Deferred()).promise, [this.#stopping.signal]);
+    else if (only) await this.#claim(only, BATCH_MAX, POLL_WAIT);
+    else await this.#selectAndClaim();
+  }
+
+  /** Waits until one of the queues has a job, and claims from that queue. */
+  async #selectAndClaim(): Promise<void> {
     const signals = [this.#stopping.signal];
-    const free = (this.#options.concurrency ?? 1) - this.#running.size;
-    if (free === 0) {
-      await race((this.#slotFreed = new Deferred()).promise, signals);
-      return;
-    }
+    await requireJobOptions(this.#core, "a worker with several queues", { signals });
+    const body = { queues: this.#weights, wait_ms: POLL_WAIT };
+    const options = { wait: POLL_WAIT, timeout: Infinity, signals };
+    const response = await this.#core.transport.call<NextResponse & { queue?: string }>("/v1/queue/select", body, options);
+    const source = this.#sources.get(response.queue ?? "");
+    if (!source) return;
+    this.#terms = this.#readTerms(response);
+    // One selection must not fill all slots. The cap is the same for every queue, because the selection is already weighted.
+    const claimed = await this.#claim(source, Math.ceil(this.#concurrency / 4), 0);
+    this.#misses = claimed > 0 ? 0 : this.#misses + 1;
+    // The pause keeps a series of lost races from becoming a busy loop.
+    if (this.#misses > 1) await sleep(backoff(Math.min(this.#misses - 2, 2)), signals);
+  }
+
+  /** Claims up to `cap` jobs for the free slots and starts them. Returns how many it claimed. */
+  async #claim(source: Source, cap: number, wait: number): Promise<number> {
+    const signals = [this.#stopping.signal];
     const session = await this.#core.sessions.current(signals, this.#core.settings.commandTimeout);
     // The fields of a claim depend on the policy and on the cluster's capabilities.
-    const body = { queue: this.#source.queue, session: session.id, client_renews: true, most: 0 };
+    const body = { queue: source.queue, session: session.id, client_renews: true, most: 0 };
     this.#terms ??= this.#readTerms(await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals }));
-    const batch = await session.trackPoll(this.#poll(session, this.#source, this.#terms, Math.min(free, this.#batchMax)));
+    const most = Math.min(cap, this.#concurrency - this.#running.size, this.#batchMax);
+    const batch = await session.trackPoll(this.#poll(session, source, this.#terms, most, wait));
     const [first] = batch;
     if (first?.isIsolated) await this.#runAlone(first);
     else if (first) await this.#startBatch(session, batch);
+    return batch.length;
   }
 
   #readTerms({ policy = {}, has_job_options: hasJobOptions = false }: NextResponse): Terms {
@@ -210,14 +278,14 @@ export class Worker<T = unknown> implements AsyncDisposable {
   }
 
   /** Claims jobs. If the poll fails, returns whatever it claimed to the queue, since a claim lasts as long as the session. */
-  async #poll(session: Session, source: Source, terms: Terms, most: number): Promise<Attempt[]> {
+  async #poll(session: Session, source: Source, terms: Terms, most: number, wait: number): Promise<Attempt[]> {
     const requestId = randomUUID();
     const body = {
       queue: source.queue,
       session: session.id,
       client_renews: true,
       most,
-      wait_ms: POLL_WAIT,
+      wait_ms: wait,
       attempts: terms.attempts,
       value: this.#core.settings.label,
       ...(terms.hasJobOptions && { enforce_time_limit: true, time_limit_ms: this.#options.timeLimit, isolate: true }),
@@ -227,7 +295,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       return response.jobs?.map((job) => new Attempt(this.#host, session, source, latest, job)) ?? [];
     };
     try {
-      const options = { requestId, wait: POLL_WAIT, timeout: Infinity, signals: [this.#stopping.signal, session.ended] };
+      const options = { requestId, wait, timeout: Infinity, signals: [this.#stopping.signal, session.ended] };
       return claim(await this.#core.transport.call(NEXT_PATH, body, options));
     } catch (error) {
       session.endIfExpired(error);
@@ -307,12 +375,18 @@ export class Worker<T = unknown> implements AsyncDisposable {
   }
 
   #report(error: unknown, job?: Job<T>, log = this.#core.settings.warn): void {
-    const subject = `queue ${validate.show(this.#source.queue)}${job ? `, job ${job.id}, attempt ${job.attempt}` : ""}`;
+    const queue = job?.queue ?? this.#only?.queue;
+    const scope = queue === undefined ? `worker of ${this.#sources.size} queues` : `queue ${validate.show(queue)}`;
+    const subject = `${scope}${job ? `, job ${job.id}, attempt ${job.attempt}` : ""}`;
     const { onError = () => log(`${subject}: ${messageOf(error)}`) } = this.#options;
     new Promise((resolve) => resolve(onError(error, job))).catch((problem: unknown) =>
       this.#core.settings.warn(`${subject}: ${messageOf(problem)}`),
     );
   }
+}
+
+function wrap(handler: Handler<unknown>, middleware: readonly Middleware[]): Handler<unknown> {
+  return middleware.reduceRight<Handler<unknown>>((inner, outer) => (job) => outer(job, async () => await inner(job)), handler);
 }
 
 function giveBack(attempts: Attempt[]): Promise<unknown> {

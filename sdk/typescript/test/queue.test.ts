@@ -54,7 +54,15 @@ test("keys deduplicate, delays postpone and groups block", async (t) => {
     { payload: 3, group: "g" },
     { payload: 4, group: "g" },
   ]);
-  assert.deepEqual(await queue.stats(), { available: 1, claimed: 0, delayed: 1, blocked: 1, dead: 0, idleWorkers: 0 });
+  assert.deepEqual(await queue.stats(), {
+    available: 1,
+    claimed: 0,
+    delayed: 1,
+    blocked: 1,
+    dead: 0,
+    completed: 0,
+    idleWorkers: 0,
+  });
 });
 
 test("a bulk push above the request limit keeps its order", async (t) => {

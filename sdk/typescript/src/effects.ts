@@ -1,0 +1,56 @@
+// The results, the output and the follow-ups that a handler adds to the acknowledgement of its job.
+
+import { Invalid } from "./errors.js";
+import type { EncodedJob } from "./push.js";
+import { contentSize, type Content } from "./wire.js";
+
+const OUTPUT_BYTES_MAX = 64 * 1024;
+const FOLLOW_UPS_MAX = 1000;
+/** Leaves room for the output and the results within the server's default request limit of 1.5 MiB. */
+const FOLLOW_UP_BYTES_MAX = 1024 * 1024;
+/** Covers the numeric fields and the framing of one follow-up. */
+const FOLLOW_UP_OVERHEAD = 128;
+
+/** @internal */
+export class Effects {
+  readonly results: object[] = [];
+  readonly #followUps: object[] = [];
+  #followUpBytes = 0;
+  #output: Content | undefined;
+
+  setOutput(output: Content): void {
+    const size = contentSize(output);
+    if (size > OUTPUT_BYTES_MAX) {
+      const remedy = "store it elsewhere and output a reference";
+      throw new Invalid(`the output has ${size} bytes, but must have at most ${OUTPUT_BYTES_MAX}; ${remedy}`);
+    }
+    this.#output = output;
+  }
+
+  addFollowUp(queue: string, job: EncodedJob, parentHeaders: Readonly<Record<string, string>>): void {
+    const headers = inheritTrace(job.headers, parentHeaders);
+    const names = [queue, job.group, job.key, ...Object.entries(headers).flat()].join("");
+    const total = this.#followUpBytes + FOLLOW_UP_OVERHEAD + contentSize(job) + Buffer.byteLength(names);
+    const remedy = "push one follow-up whose handler pushes the rest";
+    if (this.#followUps.length === FOLLOW_UPS_MAX)
+      throw new Invalid(`a job must have at most ${FOLLOW_UPS_MAX} follow-ups; ${remedy}`);
+    if (total > FOLLOW_UP_BYTES_MAX) {
+      const problem = `the follow-ups would have ${total} bytes, but must have at most ${FOLLOW_UP_BYTES_MAX}`;
+      throw new Invalid(`${problem}; use smaller payloads, or ${remedy}`);
+    }
+    this.#followUps.push({ queue, job: { ...job, headers } });
+    this.#followUpBytes = total;
+  }
+
+  /** Returns the fields of `AcknowledgeJobRequest`. A cluster without the capability keeps no output. */
+  toFields(hasJobOptions: boolean): object {
+    return { results: this.results, ...(hasJobOptions && { output: this.#output, follow_ups: this.#followUps }) };
+  }
+}
+
+/** Returns a follow-up's own headers, and the W3C headers of its parent that it lacks. */
+function inheritTrace(own: Record<string, string> = {}, parent: Readonly<Record<string, string>>): Record<string, string> {
+  // A `tracestate` is valid only with its `traceparent`.
+  const names = "traceparent" in own ? ["baggage"] : ["baggage", "traceparent", "tracestate"];
+  return { ...Object.fromEntries(Object.entries(parent).filter(([name]) => names.includes(name))), ...own };
+}

@@ -1,0 +1,38 @@
+// The encodings of payloads and outputs.
+
+import { Invalid, messageOf } from "./errors.js";
+import type { Value } from "./kv.js";
+import * as validate from "./validate.js";
+import * as wire from "./wire.js";
+
+/** How a queue converts payloads and outputs: any JSON value, a string, or a `Uint8Array`. */
+export type Encoding = "json" | "text" | "bytes";
+
+/** @internal */
+export function encodePayload(payload: unknown, encoding: Encoding, field = "payload"): wire.Content {
+  if (encoding === "json") return { text: toJson(payload, field) };
+  (encoding === "text" ? validate.text : validate.content)(payload, field);
+  return wire.toContent(payload as Value);
+}
+
+/** @internal */
+export function decodePayload(bytes: Uint8Array, encoding: Encoding, owner: string, field = "payload"): unknown {
+  if (encoding === "bytes") return bytes;
+  try {
+    const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    return encoding === "json" ? JSON.parse(text) : text;
+  } catch (cause) {
+    throw new Invalid(`the ${field} of ${owner} does not have the encoding "${encoding}": ${messageOf(cause)}`, { cause });
+  }
+}
+
+function toJson(payload: unknown, field: string): string {
+  try {
+    if (payload instanceof Uint8Array) throw new Error('use the encoding "bytes" for binary data');
+    const json = JSON.stringify(payload) as string | undefined;
+    if (json === undefined) throw new Error("must be a JSON value");
+    return json;
+  } catch (cause) {
+    throw new Invalid(`invalid ${field} ${validate.show(payload)}: ${messageOf(cause)}`, { cause });
+  }
+}

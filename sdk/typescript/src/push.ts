@@ -1,0 +1,106 @@
+// The options of a new job, and its encoding for a push or a follow-up.
+
+import { Invalid } from "./errors.js";
+import { encodePayload, type Encoding } from "./payload.js";
+import * as validate from "./validate.js";
+import type * as wire from "./wire.js";
+
+/**
+ * The effect of a push whose key is in use. `SKIP` pushes nothing. `RUN_AFTER` pushes only if the existing job is running, and the new
+ * job starts after it. `REPLACE` does the same, and gives a job that is still waiting the new payload, headers, limits and start time.
+ * A job in retry backoff, or one that was delayed by a push with `SKIP`, gets only the payload.
+ */
+export type OnDuplicate = "SKIP" | "RUN_AFTER" | "REPLACE";
+
+export interface PushOptions {
+  /** From 0 (first) to 65535 (last). Default: 1000. */
+  priority?: number | undefined;
+  /** Time in milliseconds before the job becomes available. Cannot be combined with `group`. */
+  delay?: number | undefined;
+  /** When the job becomes available, by the server's clock. A past time means now. Cannot be combined with `delay` or `group`. */
+  startAt?: Date | undefined;
+  /** Ordering group. The jobs of one group run one at a time, in push order. */
+  group?: string | undefined;
+  /** Deduplication key. `onDuplicate` decides the push while the queue has a job with this key. */
+  key?: string | undefined;
+  /** Default: `SKIP`. */
+  onDuplicate?: OnDuplicate | undefined;
+  /** Attempts after which the job is dead-lettered. Unless 0, overrides the worker's option and the queue's policy. */
+  attempts?: number | undefined;
+  /** Maximum duration of each attempt in milliseconds. Unless 0, overrides the worker's option and the queue's policy. */
+  timeLimit?: number | undefined;
+  /** Metadata, such as a W3C `traceparent`. At most 64 headers and 8 KiB. */
+  headers?: Readonly<Record<string, string>> | undefined;
+}
+
+export interface NewJob<T> extends PushOptions {
+  payload: T;
+}
+
+/** Edits the headers of a job that is being pushed, synchronously and in the caller's context. An error aborts the push. */
+export type PushMiddleware = (queue: string, headers: Record<string, string>) => unknown;
+
+/** @internal The message `NewJob`. */
+export interface EncodedJob extends wire.Content {
+  priority: number | undefined;
+  delay_ms: number | undefined;
+  start_ms: number | undefined;
+  group: string | undefined;
+  key: string | undefined;
+  on_duplicate: OnDuplicate | undefined;
+  attempts: number | undefined;
+  time_limit_ms: number | undefined;
+  headers: Record<string, string> | undefined;
+}
+
+/** @internal */
+export const PUSH_RULES = {
+  priority: validate.priority,
+  delay: validate.duration,
+  startAt: validate.rule("a valid Date", (value) => value instanceof Date && !Number.isNaN(value.getTime())),
+  group: validate.text,
+  key: validate.text,
+  onDuplicate: validate.oneOf("SKIP", "RUN_AFTER", "REPLACE"),
+  attempts: validate.integer(0),
+  timeLimit: validate.millis(0),
+  headers: validate.attributes,
+};
+
+/** The fields that need the capability `job-options`, with their options. */
+const GATED = [
+  ["start_ms", "startAt"],
+  ["on_duplicate", "onDuplicate"],
+  ["attempts", "attempts"],
+  ["time_limit_ms", "timeLimit"],
+  ["headers", "headers"],
+] as const;
+
+/** @internal Applies the middleware, and omits default values, so that they need no capability. */
+export function encodeJob(
+  queue: { name: string; encoding: Encoding },
+  job: NewJob<unknown>,
+  middleware: readonly PushMiddleware[],
+): EncodedJob {
+  const headers = { ...job.headers };
+  for (const edit of middleware) {
+    if (edit(queue.name, headers) instanceof Promise) throw new Invalid("invalid pushMiddleware: must be synchronous");
+  }
+  if (middleware.length > 0) validate.attributes(headers, "headers from pushMiddleware");
+  return {
+    ...encodePayload(job.payload, queue.encoding),
+    priority: job.priority,
+    delay_ms: job.delay,
+    start_ms: job.startAt && Math.max(job.startAt.getTime(), 1),
+    group: job.group,
+    key: job.key,
+    on_duplicate: job.onDuplicate === "SKIP" ? undefined : job.onDuplicate,
+    attempts: job.attempts || undefined,
+    time_limit_ms: job.timeLimit || undefined,
+    headers: Object.keys(headers).length > 0 ? headers : undefined,
+  };
+}
+
+/** @internal Returns the name of an option of `jobs` that needs the capability `job-options`, if there is one. */
+export function gatedOption(jobs: readonly EncodedJob[]): string | undefined {
+  return GATED.find(([field]) => jobs.some((job) => job[field] !== undefined))?.[1];
+}
