@@ -109,13 +109,13 @@ func TestFailures(t *testing.T) {
 func TestOutcomesAreDeliveredAfterTheSessionsDeadline(t *testing.T) {
 	ctx, s := start(t)
 	p, q := newProxy(t, s), s.Client.Queue("q")
-	// The server keeps the session, but the client never hears of a renewal.
-	p.set("/v1/session/renew", loseResponse)
 	p.set("/v1/queue/acknowledge", badGateway)
 	must(q.PushMany(ctx, []baton.NewJob{{Payload: 1}, {Payload: 2}, {Payload: 3}}))(t)
 	w := startWorker[int](ctx, t, p.client(t, baton.Options{TTL: shortTTL}).Queue("q"), baton.Concurrency(3), baton.Attempts(1))
 	early, late, failing := receive(t, w.attempts), receive(t, w.attempts), receive(t, w.attempts)
 	early.result <- nil
+	// The server keeps the session, but the client never hears of a renewal.
+	p.set("/v1/session/renew", loseResponse)
 	receive(t, late.ctx.Done())
 	w.stop()
 	late.result <- nil
