@@ -202,6 +202,11 @@ trials! {
     "pause-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
     "concurrency-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
     "cancel-ignored": Simulation, 1 members, [Jobs], caught by ["policies"] in 4 runs;
+    "follow-up-dropped": Simulation, 1 members, [Jobs], caught by ["job options"] in 4 runs;
+    "deadline-ignored": Simulation, 1 members, [Jobs], caught by ["job options"] in 4 runs;
+    "postponement-counted": Simulation, 1 members, [Jobs], caught by ["job options"] in 4 runs;
+    "duplicate-skipped": Simulation, 1 members, [Jobs], caught by ["job options"] in 4 runs;
+    "rate-ignored": Simulation, 1 members, [Jobs], caught by ["job options"] in 4 runs;
     "tick-repeated": Simulation, 3 members, [Jobs], caught by ["policies"] in 4 runs
         under sequential(vec![(1500, Fault::Kill { target: LEADER })]);
     "quota-ignored": Simulation, 1 members, [Quota], caught by ["quotas"] in 2 runs;

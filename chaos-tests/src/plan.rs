@@ -167,7 +167,7 @@ pub enum Workload {
     Neighbour,
     /// Tenants that keep running into quotas on key prefixes and on a queue.
     Quota,
-    /// Queue policies, pausing, cancellation and schedules, through `baton.v1`.
+    /// Queue policies, pausing, cancellation, schedules and job options, through `baton.v1`.
     Jobs,
     /// Client-renewed sessions behind a faulty proxy, in competition with the other kinds of lock client.
     Sessions,

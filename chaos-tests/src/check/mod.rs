@@ -130,6 +130,9 @@ const OTHERS: &[(&str, Judge)] = &[
     (recipes::policies::CHECKER, |history, _| {
         recipes::policies::judge(history)
     }),
+    (recipes::pipeline::CHECKER, |history, _| {
+        recipes::pipeline::judge(history)
+    }),
     (recipes::guarding::CHECKER, |history, _| {
         recipes::guarding::judge(history)
     }),

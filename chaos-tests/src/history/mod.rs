@@ -4,6 +4,7 @@
 //! in order of completion. Requests and responses are complete protobuf messages in the proto3 JSON mapping, so keys and values
 //! are base64.
 
+mod job;
 pub(crate) mod padding;
 mod session;
 mod shard;
@@ -23,6 +24,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+pub use self::job::{Delivery, JobEvent, Report};
 pub use self::session::{ProxyFault, SessionEvent, SessionStep, hold_id, hold_value};
 pub use self::shard::{Disruption, ShardEvent, ShardWork};
 pub use crate::units::{Member, Nanos};
@@ -439,6 +441,8 @@ pub enum RecipeEvent {
     Cancelled(String),
     /// The client polled for a permit or a delayed job. True if it got one.
     Polled(bool),
+    /// An event of the pipeline queue.
+    Job(JobEvent),
 }
 
 /// The mode of a hold.

@@ -154,10 +154,16 @@ mutants! {
     ConcurrencyIgnored = "concurrency-ignored",
     /// CancelJobs reports a job as cancelled, but does not delete it. A worker then completes a cancelled job.
     CancelIgnored = "cancel-ignored",
-    /// An acknowledgement pushes no follow-ups.
+    /// An acknowledgement pushes no follow-ups. A pipeline loses its next step.
     FollowUpDropped = "follow-up-dropped",
-    /// The leader never fails a job that has exceeded its time limit.
+    /// The leader never fails a job that has exceeded its time limit. A hung worker keeps its job forever.
     DeadlineIgnored = "deadline-ignored",
+    /// A postponement is applied as a failure. A job that only waits uses up its attempts.
+    PostponementCounted = "postponement-counted",
+    /// A push ignores its deduplication mode. A change that arrives while its job runs is never processed.
+    DuplicateSkipped = "duplicate-skipped",
+    /// Queue steps ignore the rate limit of a queue's policy. Workers claim jobs faster than it allows.
+    RateIgnored = "rate-ignored",
     /// A membership change is based on a stale membership. Of two concurrent changes, the second undoes the first.
     MembersOvertaken = "members-overtaken",
     /// A removed member is neither notified nor rejected. It keeps voting and serving.

@@ -43,6 +43,7 @@ impl Queue {
     fn step(&mut self, step: QueueStep) -> QueueStepOutcome {
         match self.apply(Op::QueueStep(QueueStep {
             queue: "q".into(),
+            has_job_options: true,
             ..step
         })) {
             Response::QueueStep(outcome) => *outcome,
@@ -111,5 +112,33 @@ fn claims_stop_at_the_concurrency_limit() {
 fn only_the_first_job_of_a_pushed_group_is_available() {
     is_broken_by(Mutant::GroupFree, || {
         Queue::with("policy", "{}", "g").claim().len() == 1
+    });
+}
+
+#[test]
+fn claims_stop_at_the_rate_limit() {
+    is_broken_by(Mutant::RateIgnored, || {
+        let mut queue = Queue::with("policy", r#"{"rate_limit":1}"#, "");
+        queue.claim().len() == 1
+    });
+}
+
+#[test]
+fn an_acknowledgement_pushes_its_follow_ups() {
+    is_broken_by(Mutant::FollowUpDropped, || {
+        let mut queue = Queue::with("policy", "{}", "");
+        let mut finish = queue.claim();
+        finish[0].set_action(Action::Acknowledge);
+        finish[0].follow_ups = vec![QueueStep {
+            queue: "q".into(),
+            push: vec![QueuePush::default()],
+            has_job_options: true,
+            ..QueueStep::default()
+        }];
+        queue.step(QueueStep {
+            finish,
+            ..QueueStep::default()
+        });
+        queue.claim().len() == 1
     });
 }

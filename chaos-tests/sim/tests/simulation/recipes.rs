@@ -39,7 +39,7 @@ fn recipes_keep_their_promises_while_leaders_die_and_are_cut_off() {
 }
 
 #[test]
-fn queue_policies_and_schedules_hold_while_leaders_die_and_are_cut_off() {
+fn queue_policies_schedules_and_job_options_hold_while_leaders_die_and_are_cut_off() {
     let target = Target::Leader;
     let faults = vec![
         (1500, Fault::Isolate { target }),
@@ -47,6 +47,10 @@ fn queue_policies_and_schedules_hold_while_leaders_die_and_are_cut_off() {
     ];
     let verdict = run(1, Workload::Jobs, 6000, faults).verdict;
     assert_eq!(verdict.outcome, Outcome::Valid, "{verdict:#?}");
+    for fact in ["follow-ups", "postponed", "pushes with a key"] {
+        let count = verdict.counted(&format!("job options/{fact}"));
+        assert!(count > 0, "{fact}: {verdict:#?}");
+    }
 }
 
 #[test]

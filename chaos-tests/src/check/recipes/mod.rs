@@ -5,6 +5,7 @@ pub mod following;
 pub mod guarding;
 pub mod jobs;
 pub mod pace;
+pub mod pipeline;
 pub mod policies;
 pub mod sessions;
 pub mod shards;

@@ -18,8 +18,6 @@ const PROMISE: &str = "Each tick of a schedule starts at most one run, a rate li
 
 /// Nanoseconds between two permits.
 const INTERVAL: Nanos = 1_000_000_000 / RATE as Nanos;
-/// Permits follow the wall clock, which is occasionally adjusted slightly.
-const CLOCK_TOLERANCE: Nanos = INTERVAL;
 
 /// Checks cron jobs and rate limiters.
 pub fn judge(history: &History) -> Judgement {
@@ -67,7 +65,6 @@ fn polls(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     }
 }
 
-/// Checks the rate. A permit is granted between invocation and response, so it counts for an interval only if both lie inside.
 fn rate(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     let permitted = recipe_ops
         .iter()
@@ -75,7 +72,17 @@ fn rate(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
             RecipeEvent::Permitted(permits) => Some((*recipe_op, Nanos::from(permits))),
             _ => None,
         });
-    let mut permitted: Vec<(&RecipeOp, Nanos)> = permitted.collect();
+    limit(judgement, permitted.collect(), INTERVAL, BURST);
+}
+
+/// Checks that operations got one permit per `interval` at most, plus one burst. A permit is granted between invocation and
+/// response, so it counts for a period only if both lie inside.
+pub(super) fn limit(
+    judgement: &mut Judgement,
+    mut permitted: Vec<(&RecipeOp, Nanos)>,
+    interval: Nanos,
+    burst: u32,
+) {
     permitted.sort_by_key(|(recipe_op, _)| recipe_op.told);
     judgement.count("permits of a rate", permitted.len());
     for (first, _) in &permitted {
@@ -86,7 +93,8 @@ fn rate(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
             .filter(|(recipe_op, _)| recipe_op.asked >= from)
         {
             given += permits;
-            let allowed = Nanos::from(BURST) + (recipe_op.told - from + CLOCK_TOLERANCE) / INTERVAL;
+            // Permits follow the wall clock, which is occasionally adjusted slightly, so one more is tolerated.
+            let allowed = Nanos::from(burst) + (recipe_op.told - from) / interval + 1;
             if given > allowed {
                 let millis = (recipe_op.told - from) / 1_000_000;
                 let what = format!(

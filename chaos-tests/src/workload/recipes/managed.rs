@@ -1,5 +1,6 @@
 //! The `jobs` workload: a queue with a stored policy that an operator pauses, resumes and cancels jobs in, and a schedule that
-//! ticks every second. Workers pass no options, so only the policy limits them.
+//! ticks every second. Workers pass no options, so only the policy limits them. The options of jobs are in
+//! [`pipeline`](super::pipeline).
 
 use baton_proto::v1::job_result::Content;
 use baton_proto::v1::schedule::Missed;

@@ -12,6 +12,7 @@ mod guarding;
 mod jobs;
 pub mod managed;
 mod pace;
+pub mod pipeline;
 mod presence;
 mod process;
 mod rpc;
@@ -73,7 +74,7 @@ pub async fn run(context: Context, clients: u32, carelessly: bool) {
     part(clients).finish().await;
 }
 
-/// Exercises queue policies, management and schedules until the load ends.
+/// Exercises queue policies, management, schedules and job options until the load ends.
 pub async fn run_managed(context: Context, clients: u32) {
     // Request IDs contain the number, so it must differ from those of `run`.
     let actor = |number| Actor {
@@ -81,12 +82,28 @@ pub async fn run_managed(context: Context, clients: u32) {
         role: Role::Managed,
         ..Actor::new(&context, 1000 + number)
     };
-    let mut operator = actor(clients);
-    if operator.set_up_queues().await {
-        let actors: JoinSet<()> = (0..clients).map(|number| actor(number).run()).collect();
-        actors.join_all().await;
-    }
-    operator.delete_schedule().await;
+    // Two of the clients work on the pipeline queue, and each part needs two for their calls to conflict.
+    let clients = clients.saturating_sub(2).max(2);
+    let policies = async {
+        let mut operator = actor(clients);
+        if operator.set_up_queues().await {
+            let actors: JoinSet<()> = (0..clients).map(|number| actor(number).run()).collect();
+            actors.join_all().await;
+        }
+        operator.delete_schedule().await;
+    };
+    let pipeline = async {
+        let mut operator = actor(clients + 1);
+        if operator.set_up_pipeline().await {
+            let workers = async {
+                let [first, second] = [2, 3].map(|it| actor(clients + it).run_pipeline());
+                tokio::join!(biased; first, second);
+                operator.drain_pipeline().await;
+            };
+            tokio::join!(biased; workers, actor(clients + 4).run_hung_worker());
+        }
+    };
+    tokio::join!(biased; policies, Box::pin(pipeline));
 }
 
 /// Polls for permits and jobs that are not due, until the load ends.

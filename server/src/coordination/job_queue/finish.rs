@@ -188,7 +188,10 @@ impl Queue {
         let release = QueueFinish {
             id: request.id,
             fencing_token: request.fencing_token,
-            action: Action::Return.into(),
+            action: match request.delay_ms > 0 && planted(Mutant::PostponementCounted) {
+                true => Action::Fail.into(),
+                false => Action::Return.into(),
+            },
             retry_ms: Some(request.delay_ms).filter(|delay| *delay > 0),
             ..QueueFinish::default()
         };

@@ -81,6 +81,9 @@ impl View for QueueView<'_> {
         if planted(Mutant::ConcurrencyIgnored) {
             policy.concurrency = None;
         }
+        if planted(Mutant::RateIgnored) {
+            policy.rate_limit = None;
+        }
         policy
     }
 
