@@ -56,7 +56,15 @@ export type { PermitOptions, Semaphore, SemaphoreOptions } from "./semaphore.js"
 export type { ClientOptions, Logger } from "./settings.js";
 export type { Shard } from "./shard.js";
 export { shardOf } from "./shard-group.js";
-export type { ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo } from "./shard-group.js";
+export type {
+  ShardConfig,
+  ShardFailure,
+  ShardGroup,
+  ShardGroupInfo,
+  ShardOwner,
+  ShardOwners,
+  ShardWorkerInfo,
+} from "./shard-group.js";
 export type { ShardHandler, ShardWorkerOptions } from "./shard-worker.js";
 export { detached } from "./tenure.js";
 export type { View } from "./view.js";

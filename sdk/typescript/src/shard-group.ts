@@ -40,6 +40,15 @@ export interface ShardWorkerInfo {
   draining: boolean;
 }
 
+/** A worker's recent failure to work on a shard. */
+export interface ShardFailure {
+  shard: string;
+  worker: string;
+  error: string;
+  /** Number of consecutive failures. */
+  count: number;
+}
+
 export interface ShardGroupInfo {
   count: number;
   names: string[];
@@ -48,6 +57,8 @@ export interface ShardGroupInfo {
   workers: ShardWorkerInfo[];
   /** Number of shards without an owner. */
   unowned: number;
+  /** The failures that keep shards away from workers. */
+  failures: ShardFailure[];
 }
 
 interface ConfigMessage {
@@ -137,10 +148,12 @@ export class ShardGroup {
 
   /** Returns the configuration and the workers. Rejects with `NotFound` if the group does not exist. */
   async info(): Promise<ShardGroupInfo> {
-    type Response = { config?: ConfigMessage; workers?: WorkerMessage[]; unowned?: number };
-    const { config, workers, unowned = 0 } = await this.#core.transport.call<Response>("/v1/shards/get", { group: this.name });
+    type Response = { config?: ConfigMessage; workers?: WorkerMessage[]; unowned?: number; failures?: Partial<ShardFailure>[] };
+    const response = await this.#core.transport.call<Response>("/v1/shards/get", { group: this.name });
+    const { config, workers, unowned = 0 } = response;
+    const failures = response.failures?.map(toFailure) ?? [];
     const { count = 0, names = [], drain_timeout_ms: drainTimeout = 30_000, rejoin_delay_ms: rejoinDelay = 0 } = config ?? {};
-    return { count, names, drainTimeout, rejoinDelay, workers: workers?.map(toWorker) ?? [], unowned };
+    return { count, names, drainTimeout, rejoinDelay, workers: workers?.map(toWorker) ?? [], unowned, failures };
   }
 
   /** Moves a worker's shards away and gives it no more, or undoes that. Returns whether the worker is a member. */
@@ -200,6 +213,10 @@ function encodeConfig(config: ShardConfig): ConfigMessage {
 
 function toOwner({ shard, worker, address = "", fencing_token: token, state = "OWNED" }: OwnerMessage): ShardOwner {
   return { shard, worker, address, token: int64(token), state };
+}
+
+function toFailure({ shard = "", worker = "", error = "", count = 0 }: Partial<ShardFailure>): ShardFailure {
+  return { shard, worker, error, count };
 }
 
 function toWorker({ worker, session, shards = 0, draining = false }: WorkerMessage): ShardWorkerInfo {

@@ -8,6 +8,7 @@ import { DEADLINE_CHECK_INTERVAL, RETRY_PAUSE, type Session } from "./session.js
 import { Ownership, remaining, type Extension, type ListedShard } from "./shard.js";
 import { ATTEMPT_TIMEOUT } from "./transport.js";
 import { show } from "./validate.js";
+import { displayText } from "./wire.js";
 
 const RELEASE_BATCH = 1000;
 
@@ -17,6 +18,7 @@ interface SyncResponse {
   unchanged?: boolean;
   is_member?: boolean;
   safe_ms?: number;
+  has_job_options?: boolean;
 }
 
 /** Whether an error ends a worker. */
@@ -25,13 +27,17 @@ export function isFinal(error: unknown): boolean {
   return isPermanent(error) || [NotFound, Conflict, QuotaExceeded].some((Class) => error instanceof Class);
 }
 
-/** Follows the shards that the server grants to a worker. Calls `own` once for each ownership, and releases it afterwards. */
+/** Follows the shards that the server grants to a worker. Calls `own` once for each ownership, and releases it with the resulting error. */
 export class ShardSync {
+  /** Whether the server records failures, and backs off before it grants a failed shard again. */
+  tracksFailures = false;
   /** Includes finished ownerships, which must not start again while the server lists them. */
   #listed = new Map<string, Ownership>();
   /** One promise for each ownership that is not released yet. */
   readonly #unfinished = new Set<Promise<void>>();
-  readonly #unreleased: object[] = [];
+  /** By the error to report, which is empty for a handoff. */
+  readonly #unreleased = new Map<string, object[]>();
+  readonly #releases = new WeakMap<Ownership, Promise<void>>();
   readonly #done = new AbortController();
   #lastRelease = Promise.resolve();
   #cancelTimer: Cleanup | undefined;
@@ -43,7 +49,7 @@ export class ShardSync {
     private readonly core: Core,
     private readonly session: Session,
     private readonly scope: { group: string; worker: string },
-    private readonly own: (ownership: Ownership) => Promise<void>,
+    private readonly own: (ownership: Ownership, sync: ShardSync) => Promise<string>,
   ) {}
 
   /** Hands off every shard, including those that are granted later. */
@@ -61,6 +67,19 @@ export class ShardSync {
       ownership.lose(new Lost("RENEWAL_FAILED", "the ownership cannot be extended"));
     }
     await Promise.all(this.#unfinished);
+  }
+
+  /** Ends an ownership on the server, once. Concurrent releases with the same error share a call. Never rejects. */
+  release(ownership: Ownership, error: string): Promise<void> {
+    const earlier = this.#releases.get(ownership);
+    if (earlier) return earlier;
+    const reported = displayText(error);
+    const shards = this.#unreleased.get(reported) ?? [];
+    shards.push({ shard: ownership.shard, fencing_token: ownership.token });
+    this.#unreleased.set(reported, shards);
+    this.#lastRelease = this.#lastRelease.then(() => this.#releaseBatch(reported));
+    this.#releases.set(ownership, this.#lastRelease);
+    return this.#lastRelease;
   }
 
   #stopIfDone(): void {
@@ -91,6 +110,7 @@ export class ShardSync {
   }
 
   #apply(response: SyncResponse, extension: Extension): void {
+    this.tracksFailures = response.has_job_options ?? false;
     if (!response.unchanged) {
       const gone = this.#listed;
       this.#listed = new Map();
@@ -119,10 +139,9 @@ export class ShardSync {
   }
 
   #start(ownership: Ownership): Ownership {
-    const finished = this.own(ownership).then(async () => {
+    const finished = this.own(ownership, this).then(async (error) => {
       ownership.finish();
-      this.#unreleased.push({ shard: ownership.shard, fencing_token: ownership.token });
-      await (this.#lastRelease = this.#lastRelease.then(() => this.#releaseBatch()));
+      await this.release(ownership, error || (ownership.fault?.message ?? ""));
       this.#unfinished.delete(finished);
       this.#stopIfDone();
     });
@@ -131,15 +150,19 @@ export class ShardSync {
   }
 
   /** Retries for as long as the session lives. */
-  async #releaseBatch(): Promise<void> {
+  async #releaseBatch(error: string): Promise<void> {
     const { session } = this;
-    const body = { group: this.scope.group, session: session.id, shards: this.#unreleased.splice(0, RELEASE_BATCH) };
+    const pending = this.#unreleased.get(error) ?? [];
+    const body = { group: this.scope.group, session: session.id, shards: pending.splice(0, RELEASE_BATCH) };
+    if (pending.length === 0) this.#unreleased.delete(error);
     while (body.shards.length > 0 && session.isAlive()) {
       try {
-        await this.core.transport.call("/v1/shards/release", body, { signals: [session.ended] });
+        // An older server may have taken over since the last try.
+        const fields = error && this.tracksFailures ? { error } : {};
+        await this.core.transport.call("/v1/shards/release", { ...body, ...fields }, { signals: [session.ended] });
         return;
-      } catch (error) {
-        await this.#pauseAfter("release", error);
+      } catch (failure) {
+        await this.#pauseAfter("release", failure);
       }
     }
   }

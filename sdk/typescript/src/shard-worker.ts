@@ -2,10 +2,10 @@
 
 import { randomUUID } from "node:crypto";
 
-import { isAborted, onAbort, race, sleep } from "./async.js";
+import { isAborted, onAbort, race, sleep, TIMED_OUT } from "./async.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { Conflict, Handoff, Lost, messageOf } from "./errors.js";
+import { Conflict, describeError, Handoff, Lost, messageOf } from "./errors.js";
 import { acquire, type Grant } from "./grant.js";
 import { RETRY_PAUSE } from "./session.js";
 import { Shard, type Ownership } from "./shard.js";
@@ -13,9 +13,11 @@ import { isFinal, ShardSync } from "./shard-sync.js";
 import { detached, enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 
-/** Bounds of the backoff before the release of a shard whose handler has ended without being asked to. */
+/** Bounds of the backoff before the release of a shard whose handler has failed, if the server does not back off. */
 const RESTART_DELAY_MIN = 500;
 const RESTART_DELAY_MAX = 30_000;
+/** How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up. */
+const HANDLER_WAIT = 2000;
 
 /** Works on a shard until its signal aborts. The shard is released once the handler has settled. */
 export type ShardHandler = (shard: Shard) => unknown;
@@ -27,6 +29,8 @@ export interface ShardWorkerOptions {
   address?: string | undefined;
   /** Share of the shards, relative to the other workers. Default: 1. */
   weight?: number | undefined;
+  /** Time in milliseconds without a `heartbeat` after which the worker gives up a shard. Default: unlimited. */
+  stallTimeout?: number | undefined;
   /** Stops the worker gracefully. */
   signal?: AbortSignal | undefined;
 }
@@ -40,11 +44,12 @@ export class ShardWorker {
   readonly #group: string;
   readonly #handler: ShardHandler;
   readonly #registration: { id: string; address: string | undefined; weight: number | undefined };
+  readonly #stallTimeout: number;
   readonly #signal: AbortSignal | undefined;
   readonly #enclosing = enclosing();
   readonly #stopping = new AbortController();
-  /** The handler call of each shard's latest ownership, which its successor waits for. */
-  readonly #latest = new Map<string, Promise<void>>();
+  /** The running handler of each shard, which can outlive its ownership. */
+  readonly #handlers = new Map<string, Promise<unknown>>();
   readonly #restartDelays = new Map<string, number>();
   #failure: { error: unknown } | undefined;
 
@@ -54,12 +59,14 @@ export class ShardWorker {
       workerId: validate.nonEmpty,
       address: validate.text,
       weight: validate.integer(1),
+      stallTimeout: validate.millis(1),
       signal: validate.signal,
     });
     this.#core = core;
     this.#group = group;
     this.#handler = handler;
     this.#registration = { id: options.workerId ?? `~${randomUUID()}`, address: options.address, weight: options.weight };
+    this.#stallTimeout = options.stallTimeout ?? Infinity;
     this.#signal = options.signal;
   }
 
@@ -94,7 +101,7 @@ export class ShardWorker {
     const scope = { group: this.#group, worker: this.#registration.id };
     for (let membership; (membership = await this.#join(prepare));) {
       const { session } = membership;
-      const sync = new ShardSync(this.#core, session, scope, (ownership) => this.#own(ownership));
+      const sync = new ShardSync(this.#core, session, scope, (ownership, owner) => this.#own(ownership, owner));
       const term: Promise<unknown> = sync.run((error) => this.#fail(error)).then(() => terms.delete(term));
       terms.add(term);
       await sleep(Infinity, [this.#stopping.signal, membership.lost.signal]);
@@ -126,38 +133,69 @@ export class ShardWorker {
     return undefined;
   }
 
-  #own(ownership: Ownership): Promise<void> {
+  /** Works on a shard until it can be released. Returns the error to report, or an empty string. */
+  async #own(ownership: Ownership, sync: ShardSync): Promise<string> {
     const { shard } = ownership;
+    const { signal } = ownership.stopping;
     ownership.dependOn(this.#enclosing);
-    const handled = Promise.resolve(this.#latest.get(shard)).then(async () => {
-      const { signal } = ownership.stopping;
-      if (ownership.loss() || isAborted([signal, this.#stopping.signal])) await sleep(Infinity, [signal]);
-      else await this.#handle(ownership);
-      if (this.#latest.get(shard) === handled) this.#latest.delete(shard);
-    });
-    this.#latest.set(shard, handled);
-    return handled;
+    const deadline = now() + HANDLER_WAIT;
+    // The first wait also lets the sync apply the rest of its response, which may ask for this shard's release.
+    do {
+      const previous = Promise.resolve(this.#handlers.get(shard));
+      if ((await race(previous, [signal], deadline - now()).catch(() => undefined)) === TIMED_OUT) {
+        const error = "the handler of an earlier ownership is still running";
+        this.#warn(`giving up shard ${validate.show(shard)}: ${error}`);
+        return error;
+      }
+    } while (this.#handlers.has(shard) && !signal.aborted);
+    if (!ownership.loss() && !isAborted([signal, this.#stopping.signal])) return this.#handle(ownership, sync);
+    await sleep(Infinity, [signal]);
+    return "";
   }
 
-  /** Runs the handler, and backs off if it ends without being asked to. */
-  async #handle(ownership: Ownership): Promise<void> {
+  /** Runs the handler. Returns the error to report if it has ended without being asked to. */
+  async #handle(ownership: Ownership, sync: ShardSync): Promise<string> {
     const [shard, began] = [new Shard(this.#core, ownership), now()];
-    let outcome = "returned without being asked to";
-    let isExpected = true;
-    try {
-      await this.#core.perform(ownership, () => this.#handler(shard));
-    } catch (error) {
-      outcome = `failed: ${messageOf(error)}`;
-      // Node.js wraps a signal's reason in an AbortError.
-      isExpected = [error, error instanceof Error && error.cause].some((each) => each instanceof Handoff || each instanceof Lost);
-    }
-    const loss = ownership.loss();
-    if (loss) this.#warn(`shard ${validate.show(shard.id)} is lost: ${loss.message}`);
-    if (!shard.signal.aborted || !isExpected) this.#warn(`the handler of shard ${validate.show(shard.id)} ${outcome}`);
+    ownership.expectHeartbeats(this.#stallTimeout);
+    const handled = this.#core
+      .perform(ownership, () => this.#handler(shard))
+      .then(
+        () => undefined,
+        (error: unknown) => ({ error }),
+      )
+      .finally(() => this.#handlers.delete(shard.id));
+    this.#handlers.set(shard.id, handled);
+    await this.#supervise(ownership, sync, handled);
+    const [failure, loss] = [await handled, ownership.loss()];
+    ownership.expectHeartbeats(Infinity);
+    const name = `shard ${validate.show(shard.id)}`;
+    if (loss) this.#warn(`${name} is lost: ${loss.message}`);
+    if (failure && !(shard.signal.aborted && isSignal(failure.error))) {
+      this.#warn(`the handler of ${name} failed: ${messageOf(failure.error)}`);
+    } else if (!shard.signal.aborted) this.#warn(`the handler of ${name} returned without being asked to`);
     if (shard.signal.aborted || now() - began >= RESTART_DELAY_MAX) this.#restartDelays.delete(shard.id);
-    if (shard.signal.aborted) return;
-    const delay = Math.min(Math.max(2 * (this.#restartDelays.get(shard.id) ?? 0), RESTART_DELAY_MIN), RESTART_DELAY_MAX);
-    this.#restartDelays.set(shard.id, delay);
-    await sleep(delay, [shard.signal]);
+    if (shard.signal.aborted) return "";
+    if (!sync.tracksFailures) {
+      const delay = Math.min(Math.max(2 * (this.#restartDelays.get(shard.id) ?? 0), RESTART_DELAY_MIN), RESTART_DELAY_MAX);
+      this.#restartDelays.set(shard.id, delay);
+      await sleep(delay, [shard.signal]);
+    }
+    return failure ? describeError(failure.error) || "the handler failed" : "the handler returned early";
   }
+
+  /** Enforces the stall timeout, and does not let the handler of a lost ownership keep the shard from moving. */
+  async #supervise(ownership: Ownership, sync: ShardSync, handled: Promise<unknown>): Promise<void> {
+    while (!ownership.loss()) {
+      if ((await race(handled, [ownership.lost.signal], ownership.untilStall).catch(() => TIMED_OUT)) !== TIMED_OUT) return;
+    }
+    const { fault } = ownership;
+    if (!fault || (await race(handled, [], HANDLER_WAIT)) !== TIMED_OUT) return;
+    this.#warn(`giving up shard ${validate.show(ownership.shard)}, whose handler hangs: ${fault.message}`);
+    void sync.release(ownership, fault.message);
+  }
+}
+
+/** Whether a handler has thrown the reason of its signal, which Node.js wraps in an AbortError. */
+function isSignal(error: unknown): boolean {
+  return [error, error instanceof Error && error.cause].some((each) => each instanceof Handoff || each instanceof Lost);
 }

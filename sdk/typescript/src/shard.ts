@@ -1,7 +1,7 @@
 // One ownership of a shard, and the view of it that a handler gets.
 
 import { onAbort } from "./async.js";
-import type { Stopwatch } from "./clock.js";
+import { now, type Stopwatch } from "./clock.js";
 import type { Core } from "./core.js";
 import { Handoff, Lost } from "./errors.js";
 import { Grant } from "./grant.js";
@@ -36,7 +36,11 @@ export class Ownership extends Grant {
   readonly shard: string;
   /** Aborts with a handoff or a loss. */
   readonly stopping = new AbortController();
+  /** A loss that the server does not know of, so that only a release moves the shard. */
+  fault: Lost | undefined;
   #extension: Extension;
+  #stallTimeout = Infinity;
+  #stallsAt = Infinity;
 
   constructor(
     session: Session,
@@ -54,6 +58,22 @@ export class Ownership extends Grant {
 
   override get description(): string {
     return `shard ${show(this.shard)} of group ${show(this.group)}`;
+  }
+
+  /** Time until the stall timeout ends. */
+  get untilStall(): number {
+    return this.#stallsAt - now();
+  }
+
+  /** Starts the stall timeout. `Infinity` stops it. */
+  expectHeartbeats(timeout: number): void {
+    this.#stallTimeout = timeout;
+    this.#stallsAt = now() + timeout;
+  }
+
+  /** Restarts the stall timeout, unless it has ended. */
+  heartbeat(): void {
+    if (this.untilStall > 0) this.#stallsAt = now() + this.#stallTimeout;
   }
 
   /** Moves the deadline, unless it has passed. */
@@ -74,13 +94,17 @@ export class Ownership extends Grant {
   }
 
   protected override remaining(): number {
-    return Math.min(super.remaining(), remaining(this.#extension));
+    return Math.min(super.remaining(), remaining(this.#extension), this.untilStall);
   }
 
   protected override checkDeadline(): void {
-    if (this.session.isAlive() && remaining(this.#extension) <= 0) {
-      this.lose(new Lost("RENEWAL_FAILED", `shard ${show(this.shard)} was not extended before its deadline`));
+    if (!this.session.isAlive() || this.wasLost) return;
+    if (remaining(this.#extension) <= 0) {
+      this.fault = new Lost("RENEWAL_FAILED", `shard ${show(this.shard)} was not extended before its deadline`);
+    } else if (this.untilStall <= 0) {
+      this.fault = new Lost("TIME_LIMIT", `the handler sent no heartbeat for ${this.#stallTimeout} ms`);
     }
+    if (this.fault) this.lose(this.fault);
   }
 }
 
@@ -116,6 +140,11 @@ export class Shard {
   check(): void {
     this.#ownership.check();
     this.signal.throwIfAborted();
+  }
+
+  /** Reports progress, which restarts the worker's `stallTimeout`. Does no IO. */
+  heartbeat(): void {
+    this.#ownership.heartbeat();
   }
 
   /** Sets a key, like `write`. */

@@ -132,6 +132,43 @@ test("a failed handler is logged and restarted despite a failed release", async 
   await done;
 });
 
+test("a shard moves away from a handler that fails, and the group lists the error", async (t) => {
+  const group = (await connect(t)).shards(unique(), { count: 1 });
+  void group.run(() => Promise.reject(new RangeError("broken")), { workerId: "bad" });
+  await until(async () => (await group.info().catch(() => undefined))?.failures[0]?.error === "RangeError: broken");
+  await new Probe(group).finish().next();
+});
+
+test("a shard moves away from a handler that stalls and hangs", async (t) => {
+  const group = (await connect(t)).shards(unique(), { count: 1 });
+  const hung = new Probe(group, { stallTimeout: 50 });
+  await lost(await hung.next(), "TIME_LIMIT");
+  await new Probe(group).finish().next();
+  const { failures } = await group.info();
+  hung.finish();
+  assert.equal(failures[0]?.error, "the handler sent no heartbeat for 50 ms");
+});
+
+test("a heartbeat restarts the stall timeout", async (t) => {
+  const shard = await new Probe((await connect(t)).shards(unique(), { count: 1 }), { stallTimeout: 3000 }).finish().next();
+  const beat = (): boolean => {
+    const before = shard.timeLeft;
+    shard.heartbeat();
+    return shard.timeLeft > before;
+  };
+  await until(beat);
+});
+
+test("a worker gives up a shard whose earlier handler still runs", async (t) => {
+  const client = await connect(t);
+  const group = client.shards(unique(), { count: 1 });
+  const probe = new Probe(group);
+  await probe.next();
+  await expireSession(client);
+  await until(async () => (await group.info()).failures.some(({ error }) => error.includes("earlier ownership")));
+  assert.equal(probe.finish().shards.length, 0);
+});
+
 test("a replaced worker ends with Lost", async (t) => {
   const group = (await connect(t)).shards(unique(), { count: 1 });
   const old = new Probe(group, { workerId: "a" }).finish();
