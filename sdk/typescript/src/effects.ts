@@ -2,7 +2,7 @@
 
 import { Invalid } from "./errors.js";
 import type { EncodedJob } from "./push.js";
-import { contentSize, type Content } from "./wire.js";
+import { base64, contentSize, type Content } from "./wire.js";
 
 const OUTPUT_BYTES_MAX = 64 * 1024;
 const FOLLOW_UPS_MAX = 1000;
@@ -38,7 +38,9 @@ export class Effects {
       const problem = `the follow-ups would have ${total} bytes, but must have at most ${FOLLOW_UP_BYTES_MAX}`;
       throw new Invalid(`${problem}; use smaller payloads, or ${remedy}`);
     }
-    this.#followUps.push({ queue, job: { ...job, headers } });
+    // Base64 bounds the size of the request. JSON escapes can make a text six times as long.
+    const { text, data = base64(text ?? ""), ...options } = job;
+    this.#followUps.push({ queue, job: { ...options, data, headers } });
     this.#followUpBytes = total;
   }
 
