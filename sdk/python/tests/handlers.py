@@ -1,4 +1,4 @@
-"""A job handler that child processes can import."""
+"""Job handlers and middleware that child processes can import."""
 
 import os
 import signal
@@ -23,3 +23,23 @@ def obey(job):
     else:
         job.check()
         job.set_result(key, str(os.getpid()))
+
+
+def stamp(queue, headers):
+    headers["stamped-for"] = queue
+
+
+def outer(job, call_next):
+    job.headers["path"] = "outer"
+    call_next(job)
+
+
+def inner(job, call_next):
+    job.headers["path"] += " inner"
+    call_next(job)
+
+
+def continue_in(job):
+    """Pushes a follow-up to the queue that the payload names."""
+    job.then_push(job.text, {"parent": job.id}, priority=7)
+    job.set_output({"queue": job.queue, "path": job.headers.get("path")})

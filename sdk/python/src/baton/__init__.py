@@ -3,7 +3,7 @@
 from . import aio
 from ._core.config import Options
 from ._threaded.client import Client
-from ._threaded.handler import Job
+from ._threaded.handler import Handler, Job, Middleware
 from ._threaded.jobs import Queue, Worker
 from ._threaded.locks import Candidate, Election, Hold, Lock, Once, ReadWriteLock, Semaphore
 from ._threaded.recipes import (
@@ -21,6 +21,7 @@ from ._threaded.recipes import (
 )
 from ._threaded.runner import Signal
 from ._threaded.shards import Shard, ShardGroup, ShardWorker
+from .aio._push import PushOptions
 from .aio._shards import ShardConfig
 from .aio._worker import WorkerOptions
 from .errors import (
@@ -34,6 +35,7 @@ from .errors import (
     Denied,
     Handoff,
     Invalid,
+    JobDead,
     JobFailed,
     Lost,
     NotFound,
@@ -47,15 +49,24 @@ from .hooks import Hook, Operation, Outcome
 from .records import (
     Capabilities,
     DeadJob,
+    Duration,
     Health,
     Instance,
+    JobFailure,
+    JobInfo,
+    JobOutput,
+    JobProgress,
+    JobRef,
+    JobState,
     KeyEvent,
     KeyValue,
     Leader,
     LockStatus,
     NewJob,
+    OnDuplicate,
     Participant,
     Pushed,
+    PushMiddleware,
     QueuePolicy,
     QueueStats,
     Schedule,
@@ -79,8 +90,10 @@ __all__ = [
     "DeadJob",
     "Deadlock",
     "Denied",
+    "Duration",
     "Election",
     "Group",
+    "Handler",
     "Handoff",
     "Health",
     "Hold",
@@ -88,7 +101,14 @@ __all__ = [
     "Instance",
     "Invalid",
     "Job",
+    "JobDead",
     "JobFailed",
+    "JobFailure",
+    "JobInfo",
+    "JobOutput",
+    "JobProgress",
+    "JobRef",
+    "JobState",
     "KeyEvent",
     "KeyValue",
     "Keys",
@@ -98,14 +118,18 @@ __all__ = [
     "LockStatus",
     "Lost",
     "Membership",
+    "Middleware",
     "NewJob",
     "NotFound",
+    "OnDuplicate",
     "Once",
     "Operation",
     "Options",
     "Outcome",
     "OutcomeUnknown",
     "Participant",
+    "PushMiddleware",
+    "PushOptions",
     "Pushed",
     "Queue",
     "QueueFull",

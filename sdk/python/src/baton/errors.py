@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from .records import Pushed
+    from .records import Duration, Pushed
 
 
 class BatonError(Exception):
@@ -87,16 +88,25 @@ class QueueFull(BatonError):
     """The queue's capacity would be exceeded."""
 
 
+class JobDead(BatonError):
+    """The awaited job was dead-lettered. The message has its last error."""
+
+
 class Closed(BatonError):
     """The client is closed."""
 
 
 class JobFailed(Exception):
-    """Raised by a job handler to choose the retry delay in seconds, or to dead-letter the job at once."""
+    """Raised by a job handler to choose the retry delay, or to dead-letter the job at once."""
 
-    def __init__(self, reason: str, *, retry_in: float | None = None, permanent: bool = False) -> None:
+    def __init__(self, reason: str, *, retry_in: Duration | None = None, permanent: bool = False) -> None:
         super().__init__(reason)
-        if retry_in is not None and not 0 <= retry_in < float("inf"):
-            raise Invalid(f"invalid retry_in {retry_in!r}: expected a non-negative number of seconds")
-        self.retry_in = retry_in
+        self.retry_in = None if retry_in is None else _delay("retry_in", retry_in)
         self.permanent = permanent
+
+
+def _delay(name: str, value: Duration) -> float:
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if not 0 <= seconds < float("inf"):
+        raise Invalid(f"invalid {name} {value!r}: expected a non-negative number of seconds")
+    return seconds

@@ -2,18 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from datetime import datetime
-from typing import Any, Literal, Union
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import Field, dataclass, field
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from typing import Any, ClassVar, Literal, Protocol, Union
+from uuid import UUID
 
 from .errors import BatonError
 
 Data = Union[str, bytes]
 """A key or a value. Text is encoded as UTF-8."""
 
-Payload = Union[str, bytes, dict[str, Any], list[Any]]
-"""The content of a job. A dict or a list is encoded as JSON."""
+
+class _Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
+
+
+Payload = Union[str, bytes, dict[str, Any], list[Any], int, float, _Dataclass, UUID, date, Decimal]
+"""The content or the output of a job. Anything but text and bytes is encoded as JSON."""
+
+Duration = Union[float, timedelta]
+"""A duration of the queue API. A number is in seconds."""
+
+PushMiddleware = Callable[[str, dict[str, str]], object]
+"""Gets the queue's name and the headers of a new job, and may edit the headers. An exception aborts the push."""
+
+OnDuplicate = Literal["SKIP", "RUN_AFTER", "REPLACE"]
+"""The effect of a push whose key is in use.
+
+`SKIP` pushes nothing. `RUN_AFTER` pushes a job only if the existing one is running, and starts it afterwards. `REPLACE`
+does the same, and also gives the new payload to a job that is still waiting.
+"""
+
+JobState = Literal["AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED"]
+"""`DELAYED` includes retry backoff. A `BLOCKED` job is behind an earlier job of its group."""
 
 Status = Literal["READY", "DRAINING", "FAILING"]
 
@@ -79,13 +103,18 @@ class Instance:
 
 @dataclass(frozen=True)
 class NewJob:
-    """A job for `Queue.push_many`. The fields are those of `Queue.push`."""
+    """A job for `Queue.push_many`. See `PushOptions` for the fields."""
 
     payload: Payload
     priority: int | None = None
-    delay: float = 0
+    delay: Duration = 0
     group: str = ""
     key: str = ""
+    headers: Mapping[str, str] | None = None
+    attempts: int | None = None
+    time_limit: Duration | None = None
+    start_at: datetime | None = None
+    on_duplicate: OnDuplicate = "SKIP"
 
 
 @dataclass(frozen=True)
@@ -107,6 +136,79 @@ class DeadJob:
 
 
 @dataclass(frozen=True)
+class JobRef:
+    """Identifies a job."""
+
+    queue: str
+    id: str
+
+
+@dataclass(frozen=True)
+class JobProgress:
+    """The progress of a running job."""
+
+    percent: int
+    message: str
+
+
+@dataclass(frozen=True)
+class JobOutput:
+    """The result of a completed job."""
+
+    data: bytes
+
+    @property
+    def text(self) -> str:
+        """The output, decoded as UTF-8."""
+        return self.data.decode()
+
+    def json(self) -> Any:
+        """Parses the output as JSON."""
+        return json.loads(self.data)
+
+
+@dataclass(frozen=True)
+class JobFailure:
+    """A failed or abandoned attempt."""
+
+    attempt: int
+    error: str
+    stack_trace: str
+    failed_at: datetime | None
+    worker: str
+
+
+@dataclass(frozen=True)
+class JobInfo:
+    """A job and its status."""
+
+    id: str
+    state: JobState
+    data: bytes
+    """The payload. Empty for a completed job whose payload exceeded 64 KiB."""
+    headers: Mapping[str, str]
+    group: str
+    key: str
+    priority: int
+    attempt: int
+    """Number of attempts that have started."""
+    last_error: str
+    failures: list[JobFailure]
+    """The last five failed attempts, oldest first."""
+    enqueued_at: datetime | None
+    due_at: datetime | None
+    """When a delayed job becomes available."""
+    finished_at: datetime | None
+    """When the job was completed or dead-lettered."""
+    worker: str
+    """Label of the worker that has claimed the job."""
+    progress: JobProgress | None
+    output: JobOutput | None
+    follow_ups: list[JobRef]
+    """The jobs that were pushed with the acknowledgement of a completed job."""
+
+
+@dataclass(frozen=True)
 class QueueStats:
     """The number of jobs in each state, and of idle workers."""
 
@@ -116,9 +218,10 @@ class QueueStats:
     blocked: int
     dead: int
     idle_workers: int
+    completed: int = 0
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class QueuePolicy:
     """Settings that are stored with a queue. `None` means that a setting is not specified."""
 
@@ -130,6 +233,31 @@ class QueuePolicy:
     capacity: int | None = None
     dead_retention: float | None = None
     concurrency: int | None = None
+    completed_retention: float | None = None
+    """How long an acknowledged job and its output are kept. Default: not at all."""
+    rate_limit: int | None = None
+    """Maximum number of jobs that all workers together claim per `rate_period`, which defaults to 1 s."""
+    rate_period: float | None = None
+
+    # Not generated, because a duration may be passed as a timedelta but is always read in seconds.
+    def __init__(
+        self,
+        attempts: int | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+        jitter_percent: int | None = None,
+        time_limit: Duration | None = None,
+        capacity: int | None = None,
+        dead_retention: Duration | None = None,
+        concurrency: int | None = None,
+        completed_retention: Duration | None = None,
+        rate_limit: int | None = None,
+        rate_period: Duration | None = None,
+    ) -> None:
+        arguments = dict(locals())
+        for name in QueuePolicy.__annotations__:
+            value = arguments[name]
+            object.__setattr__(self, name, value.total_seconds() if isinstance(value, timedelta) else value)
 
 
 @dataclass(frozen=True)

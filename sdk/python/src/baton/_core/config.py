@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import re
 import socket
@@ -12,6 +13,7 @@ from typing import TypedDict
 
 from ..errors import Invalid
 from ..hooks import Hook
+from ..records import PushMiddleware
 from . import wire
 
 _PREFIXES = ("BATON_", "BATONCTL_", "ETCDCTL_")
@@ -24,7 +26,7 @@ _BOOLEANS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false"
 
 
 class Options(TypedDict, total=False):
-    """Keyword arguments of a client. Each except `hooks` defaults to the `BATON_*` variable of the same name."""
+    """Keyword arguments of a client. All but the last two default to the `BATON_*` variable of the same name."""
 
     ttl: float | None
     """Seconds for which the holds outlive a crashed client. Default: 10."""
@@ -48,6 +50,8 @@ class Options(TypedDict, total=False):
     """Minimum seconds between the loss signal and the session's expiry. Default: a tenth of the TTL. At most half."""
     hooks: Sequence[Hook] | None
     """Observers of the session's state, acquisitions, holds and jobs."""
+    push_middleware: Sequence[PushMiddleware] | None
+    """Functions that edit the headers of each pushed job and follow-up. They run in order, in the caller's context."""
 
 
 @dataclass(frozen=True)
@@ -81,6 +85,7 @@ class Config:
     close_timeout: float
     stop_margin: float
     hooks: tuple[Hook, ...]
+    push_middleware: tuple[PushMiddleware, ...]
 
 
 def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
@@ -102,6 +107,11 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
     hooks = options.get("hooks") or ()
     if not isinstance(hooks, Sequence) or not all(isinstance(hook, Hook) for hook in hooks):
         raise Invalid(f"invalid hooks {hooks!r}: expected a list of baton.Hook instances")
+    middleware = options.get("push_middleware") or ()
+    if not isinstance(middleware, Sequence) or not all(
+        callable(each) and not inspect.iscoroutinefunction(each) for each in middleware
+    ):
+        raise Invalid(f"invalid push_middleware {middleware!r}: expected a list of plain functions")
     return Config(
         endpoints=_endpoints(endpoints, tls),
         ttl=ttl,
@@ -118,6 +128,7 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
         close_timeout=_duration(options, "close_timeout", 30, positive=False),
         stop_margin=margin,
         hooks=tuple(hooks),
+        push_middleware=tuple(middleware),
     )
 
 

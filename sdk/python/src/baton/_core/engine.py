@@ -54,6 +54,7 @@ class Engine:
         self._shutdown: asyncio.Task[None] | None = None
         self._close_deferred = False
         self._reported: SessionState = "idle"
+        self._has_job_options = False
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that close() cancels."""
@@ -84,6 +85,14 @@ class Engine:
 
     async def write(self, path: str, body: Json) -> Json:
         return await self.send(Request(path, body, request_id(), write=True))
+
+    async def require_job_options(self, feature: str, *until: Signal, deadline: float | None = None) -> None:
+        """Raises `Unsupported` if the cluster lacks the capability. Caches only a positive result."""
+        if not self._has_job_options:
+            found = await self.send(Request("/v1/capabilities", {}, deadline=deadline, until=until))
+            if wire.JOB_OPTIONS not in found.get("features", ()):
+                raise wire.no_job_options(feature)
+            self._has_job_options = True
 
     def state(self) -> SessionState:
         """Reads the clock. May be called from any thread."""
@@ -309,6 +318,7 @@ class EngineRef:
     def __init__(self, config: Config) -> None:
         self._pid = os.getpid()
         self.observers = Observers(config.hooks)
+        self.push_middleware = config.push_middleware
         # Inherited engines are kept, because finalizing their tasks would act on the parent's event loop.
         self._engines = [Engine(config, self.observers)]
 

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import base64
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta, timezone
 from typing import Any, TypeVar
 
 from .. import errors
-from ..records import Data
+from ..records import Data, Duration
 
 Json = dict[str, Any]
 T = TypeVar("T")
+
+JOB_OPTIONS = "job-options"
 
 _ERRORS: dict[str, type[errors.BatonError]] = {
     "INVALID_ARGUMENT": errors.Invalid,
@@ -44,6 +47,12 @@ def is_refusal(error: errors.BatonError) -> bool:
     return isinstance(error, errors.Lost) or error.reason in _ERRORS
 
 
+def no_job_options(feature: str) -> errors.Unsupported:
+    return errors.Unsupported(
+        f"{feature} needs the capability {JOB_OPTIONS!r}, which the cluster lacks; upgrade all members"
+    )
+
+
 def loss(lost: Json) -> errors.Lost:
     return errors.Lost(lost.get("reason", "the hold was lost"), lost.get("code", "CODE_UNSPECIFIED"))
 
@@ -57,6 +66,21 @@ def to_bytes(name: str, value: Data) -> bytes:
         return value.encode()
     except UnicodeError:
         raise errors.Invalid(f"invalid {name} {value!r}: the text cannot be encoded as UTF-8") from None
+
+
+def text(name: str, value: str) -> str:
+    """Validates a string."""
+    if not isinstance(value, str):
+        raise errors.Invalid(f"invalid {name} {value!r:.60}: expected str")
+    to_bytes(name, value)
+    return value
+
+
+def choice(name: str, value: T, choices: Sequence[str]) -> T:
+    """Validates the name of an enum value."""
+    if value not in choices:
+        raise errors.Invalid(f"invalid {name} {value!r}: expected one of {', '.join(choices)}")
+    return value
 
 
 def encode(name: str, value: Data) -> str:
@@ -80,6 +104,21 @@ def seconds(name: str, value: float, *, positive: bool = False) -> float:
 def millis(name: str, value: float, *, positive: bool = False) -> int:
     """Converts seconds to milliseconds. A positive duration never becomes 0, which would select a default."""
     return max(round(seconds(name, value, positive=positive) * 1000), int(value > 0))
+
+
+def duration(name: str, value: Duration, *, positive: bool = False) -> float:
+    """Validates a duration that may be a timedelta, and returns it in seconds."""
+    return seconds(name, value.total_seconds() if isinstance(value, timedelta) else value, positive=positive)
+
+
+def duration_millis(name: str, value: Duration) -> int:
+    return millis(name, duration(name, value))
+
+
+def timestamp(message: Json, field: str) -> datetime | None:
+    """Decodes a Unix time in milliseconds, in which 0 means none."""
+    value = int(message.get(field, 0))
+    return datetime.fromtimestamp(value / 1000, timezone.utc) if value else None
 
 
 def count(name: str, value: int) -> int:

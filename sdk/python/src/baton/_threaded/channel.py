@@ -2,9 +2,9 @@
 
 | Sender | Type      | Meaning                                                                             |
 | ------ | --------- | ----------------------------------------------------------------------------------- |
-| Parent | `setup`   | The pickled `handler`, and the `imports` that unpickling it needs                   |
+| Parent | `setup`   | The pickled `handler` and push middleware, and the `imports` that they need         |
 | Child  | `ready`   | The handler is loaded, unless there is an `error`                                   |
-| Parent | `run`     | A `job` and the state of its `claim`                                                |
+| Parent | `run`     | A `job`, its `origin` and the state of its `claim`                                  |
 | Parent | `claim`   | A later state of the `claim`                                                        |
 | Child  | `done`    | The job's `effects` for the acknowledgement, and its `failure` if the handler raised |
 

@@ -18,8 +18,9 @@ from typing import Any, BinaryIO
 from .._core.timing import Signal, now
 from .._core.wire import Json
 from ..aio import _outcome
-from ..aio._job import BaseJob
+from ..aio._job import BaseJob, Origin
 from ..errors import JobFailed, Lost
+from ..records import PushMiddleware
 from . import channel, runner
 from .handler import Job, call_handler
 
@@ -33,6 +34,7 @@ class _Claim:
     def __init__(self, token: int, state: Json) -> None:
         self.token = token
         self.lost = Signal()
+        self.ended = False
         self.update(state)
 
     def update(self, state: Json) -> None:
@@ -53,8 +55,8 @@ class _Claim:
 class _Job(Job):
     """A job without a client. Its loss callbacks run on the thread that reads the channel."""
 
-    def __init__(self, message: Json, claim: _Claim) -> None:
-        BaseJob.__init__(self, message, claim)
+    def __init__(self, message: Json, claim: _Claim, origin: Origin) -> None:
+        BaseJob.__init__(self, message, claim, origin)
         self.lost = runner.Signal(claim.lost)
 
     def on_lost(self, callback: Callable[[], object]) -> None:
@@ -84,6 +86,7 @@ class _Child:
         self._connection = connection
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._is_busy = False
+        self._push_middleware: tuple[PushMiddleware, ...] = ()
 
     def serve(self) -> None:
         reader = self._connection.makefile("rb")
@@ -95,6 +98,7 @@ class _Child:
         pid = os.getpid()
         while job := self._jobs.get():
             raised = call_handler(handler, job)
+            job._claim.ended = True
             # The process may be killed before it exits.
             for stream in (sys.stdout, sys.stderr):
                 with contextlib.suppress(Exception):
@@ -108,8 +112,9 @@ class _Child:
     def _load(self, setup: Json) -> Callable[[Job], object] | None:
         global is_loading
         sys.argv, is_loading = setup["imports"]["sys_argv"], True
+        handler: Callable[[Job], object]
         try:
-            handler: Callable[[Job], object] = _Unpickler(setup).load()
+            handler, self._push_middleware = _Unpickler(setup).load()
         except Exception as error:
             self._send({"type": "ready", "error": _outcome.reason(error)})
             return None
@@ -125,7 +130,8 @@ class _Child:
             if message["type"] == "run":
                 claim = _Claim(int(message["job"]["fencing_token"]), message["claim"])
                 self._is_busy = True
-                self._jobs.put(_Job(message["job"], claim))
+                name, has_job_options = message["origin"]
+                self._jobs.put(_Job(message["job"], claim, Origin(name, has_job_options, self._push_middleware)))
             elif message["type"] == "claim":
                 claim.update(message["claim"])
         if self._is_busy:

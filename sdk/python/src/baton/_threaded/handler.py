@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import functools
 import inspect
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from .. import aio
 from .._core import timing
 from .._core.engine import EngineRef
 from ..aio._job import BaseJob
+from ..aio._middleware import wrap
 from ..errors import Invalid, JobFailed
 from . import green
 from .runner import Runner, Signal, Threads
@@ -22,7 +24,7 @@ class Job(BaseJob):
     """A claimed job. A long handler should call `check` regularly."""
 
     def __init__(self, run: Runner, inner: aio.Job) -> None:
-        super().__init__(inner._message, inner._claim)
+        super().__init__(inner._message, inner._claim, inner._origin)
         self._run = run
         self._effects = inner._effects
         self.lost: Signal = Signal(inner.lost)
@@ -33,19 +35,36 @@ class Job(BaseJob):
         self._run.when(self._claim.lost, callback)
 
 
+Handler = Callable[[Job], object]
+Middleware = Callable[[Job, Handler], object]
+"""Wraps a handler: gets the job and the next handler, and decides the outcome like a handler."""
+
+
+def compose(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
+    """Validates a handler and applies its middleware."""
+    if not callable(handler) or inspect.iscoroutinefunction(handler):
+        raise Invalid(f"invalid handler {handler!r}: expected a plain function; use baton.aio for coroutines")
+    # Middleware that drops a coroutine would acknowledge a job that has not run.
+    return wrap(handler, middleware, lambda inner: functools.partial(_call_blocking, inner))
+
+
+def _call_blocking(handler: Handler, job: Job) -> object:
+    if inspect.iscoroutine(result := handler(job)):
+        result.close()
+        raise Invalid("the handler returned a coroutine: use baton.aio")
+    return result
+
+
 def call_handler(handler: Callable[[Job], object], job: Job) -> Exception | None:
     """Returns the exception that fails the job, if any."""
     try:
-        result = handler(job)
+        _call_blocking(handler, job)
     except Exception as raised:
         return raised
     except BaseException as raised:
         failure = JobFailed(f"the handler raised {raised!r}")
         failure.__cause__ = raised
         return failure
-    if inspect.iscoroutine(result):
-        result.close()
-        return Invalid("the handler returned a coroutine: use baton.aio")
     return None
 
 

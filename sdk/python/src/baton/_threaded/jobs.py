@@ -3,17 +3,29 @@
 from __future__ import annotations
 
 import functools
-import inspect
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core import stop_signals, wire
+from ..aio._push import PushOptions
 from ..aio._worker import WorkerOptions
-from ..errors import Invalid
-from ..records import DeadJob, Missed, NewJob, Overlap, Payload, Pushed, QueuePolicy, QueueStats, Schedule
-from .handler import HandlerThreads, Job
+from ..records import (
+    DeadJob,
+    Duration,
+    JobInfo,
+    JobOutput,
+    Missed,
+    NewJob,
+    Overlap,
+    Payload,
+    Pushed,
+    QueuePolicy,
+    QueueStats,
+    Schedule,
+)
+from .handler import Handler, HandlerThreads, Middleware, compose
 from .processes import Processes
 from .runner import Runner, Signal
 
@@ -28,18 +40,16 @@ class Worker:
         self,
         run: Runner,
         queue: aio.Queue,
-        handler: Callable[[Job], object],
+        handler: Handler,
         options: WorkerOptions,
         processes: bool = False,
     ) -> None:
-        if not callable(handler) or inspect.iscoroutinefunction(handler):
-            raise Invalid(f"invalid handler {handler!r}: expected a plain function; use baton.aio for coroutines")
         loop = run.loop
         if on_error := options.get("on_error"):
             options["on_error"] = lambda error: loop.callbacks.submit(lambda: on_error(error))
         self._run = run
         self._threads = threads = HandlerThreads(run, queue._engine, handler)
-        pool = Processes(handler) if processes else None
+        pool = Processes(handler, queue._engine.push_middleware) if processes else None
         self._inner = aio.Worker(queue._engine, queue._name, (pool or threads).dispatch, options, pool)
         if self._inner._stop_on_signals:
             self._inner._subscribe_to_signals(loop.post)
@@ -80,6 +90,11 @@ class Worker:
             pass
         self._run(self._inner.wait)
 
+    def _work(self) -> None:
+        with self:
+            self.wait()
+        self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))
+
     def _restore_signals(self) -> None:
         # The worker unsubscribes when it ends, but on a thread that cannot change signal handlers.
         if self._inner._unsubscribe:
@@ -93,24 +108,30 @@ class Queue:
         self._run = run
         self._inner = inner
 
-    def push(
-        self, payload: Payload, *, priority: int | None = None, delay: float = 0, group: str = "", key: str = ""
-    ) -> Pushed:
-        """Enqueues a job.
-
-        `priority` ranges from 0 (first) to 65535 and defaults to 1000. Jobs of one `group` run one at a time, in order.
-        Nothing is pushed while the queue has a job with the same `key`.
-        """
-        return self._run(lambda: self._inner.push(payload, priority=priority, delay=delay, group=group, key=key))
+    def push(self, payload: Payload, **options: Unpack[PushOptions]) -> Pushed:
+        """Enqueues a job. See `PushOptions` for the options."""
+        job = self._inner._encode(NewJob(payload, **options))
+        return self._run(lambda: self._inner._push(job))
 
     def push_many(self, jobs: Iterable[NewJob | Payload]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
 
         A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
         """
-        # A generator is application code, so it must not run on the thread that renews the session.
-        listed = wire.many("jobs", jobs)
-        return self._run(lambda: self._inner.push_many(listed))
+        # Generators and middleware are application code, so they must not run on the thread that renews the session.
+        encoded = [self._inner._encode(job) for job in wire.many("jobs", jobs)]
+        return self._run(lambda: self._inner._push_many(encoded))
+
+    def job(self, job_id: str) -> JobInfo:
+        """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
+        return self._run(lambda: self._inner.job(job_id))
+
+    def wait(self, job_id: str, timeout: Duration | None = None) -> JobOutput | None:
+        """Waits through retries and outages until a job is completed, and returns its output, if any.
+
+        Raises `JobDead` if the job is dead-lettered, `Busy` at the timeout, and `NotFound` like `job`.
+        """
+        return self._run(lambda: self._inner.wait(job_id, timeout))
 
     def stats(self) -> QueueStats:
         """Counts the jobs by state."""
@@ -171,19 +192,27 @@ class Queue:
         return self._run(self._inner.schedules)
 
     def worker(
-        self, handler: Callable[[Job], object], *, processes: bool = False, **options: Unpack[WorkerOptions]
+        self,
+        handler: Handler,
+        *,
+        processes: bool = False,
+        middleware: Sequence[Middleware] = (),
+        **options: Unpack[WorkerOptions],
     ) -> Worker:
-        """Starts a worker in the background.
+        """Starts a worker in the background. `middleware` wraps the handler, and the first one is the outermost.
 
-        With `processes`, handlers run in child processes, which are killed at the time limit. The handler must then be
-        picklable, such as a function at the top level of a module.
+        With `processes`, handlers run in child processes, which are killed at the time limit. The handler and all
+        middleware must then be picklable, such as functions at the top level of a module.
         """
-        return Worker(self._run, self._inner, handler, options, processes)
+        return Worker(self._run, self._inner, compose(handler, middleware), options, processes)
 
     def work(
-        self, handler: Callable[[Job], object], *, processes: bool = False, **options: Unpack[WorkerOptions]
+        self,
+        handler: Handler,
+        *,
+        processes: bool = False,
+        middleware: Sequence[Middleware] = (),
+        **options: Unpack[WorkerOptions],
     ) -> None:
         """Runs a worker until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
-        with self.worker(handler, processes=processes, **options) as worker:
-            worker.wait()
-        self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))
+        self.worker(handler, processes=processes, middleware=middleware, **options)._work()

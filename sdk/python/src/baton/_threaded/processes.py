@@ -12,7 +12,6 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Callable
 
 from .. import aio
 from .._core.dial import keep_from_forks
@@ -21,8 +20,9 @@ from .._core.timing import Signal, backoff, now, uncancellable, wait_any
 from .._core.wire import Json
 from ..aio._outcome import ChildFailed
 from ..errors import BatonError, Invalid
+from ..records import PushMiddleware
 from . import channel, child
-from .handler import Job
+from .handler import Handler
 
 # A fresh interpreter, because a fork would copy locks that the application's other threads hold.
 _BOOTSTRAP = f"import sys; sys.path[:] = sys.argv[3:]; from {child.__name__} import main; main()"
@@ -36,17 +36,17 @@ _CHECK_INTERVAL = 1.0
 class Processes:
     """Keeps one child for each slot of a worker. The worker claims no job for a child that is still starting."""
 
-    def __init__(self, handler: Callable[[Job], object]) -> None:
+    def __init__(self, handler: Handler, push_middleware: tuple[PushMiddleware, ...]) -> None:
         if os.name != "posix":
             raise Invalid("processes=True needs a POSIX system: use threads on this platform")
         if child.is_loading:
             raise Invalid('importing the handler starts another worker: start it under `if __name__ == "__main__":`')
         try:
-            pickled = base64.b64encode(pickle.dumps(handler)).decode()
+            pickled = base64.b64encode(pickle.dumps((handler, push_middleware))).decode()
         except Exception as error:
             raise Invalid(
-                f"cannot send the handler {handler!r} to a child process: {error}; with processes=True, pass a "
-                "function that is defined at the top level of a module, or another picklable callable"
+                f"cannot send the handler {handler!r} to a child process: {error}; with processes=True, the handler, "
+                "middleware and push_middleware must be defined at the top level of a module, or otherwise be picklable"
             ) from None
         self._setup = {"type": "setup", "handler": pickled, "imports": _imports()}
         self._children: list[_Child] = []
@@ -152,7 +152,8 @@ class _Child:
         claim, state = job._claim, _claim_state(job._claim)
         self.is_busy = True
         self._reply = reply = asyncio.get_running_loop().create_future()
-        self._send({"type": "run", "job": job._message, "claim": state})
+        origin = [job.queue, job._origin.has_job_options]
+        self._send({"type": "run", "job": job._message, "claim": state, "origin": origin})
         endings = (self.ended, job._overdue, job._abandoned)
         while not reply.done() and not any(ending.is_set() for ending in endings):
             if state != (state := _claim_state(claim)):

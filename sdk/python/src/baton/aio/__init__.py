@@ -14,7 +14,7 @@ from ._shard_worker import Shard, ShardWorker
 from ._shards import ShardGroup
 from ._view import View
 from ._watch import Watch
-from ._worker import Worker
+from ._worker import Handler, Middleware, Worker
 
 __all__ = [
     "Barrier",
@@ -23,12 +23,14 @@ __all__ = [
     "Counter",
     "Election",
     "Group",
+    "Handler",
     "Hold",
     "Job",
     "Keys",
     "Latch",
     "Lock",
     "Membership",
+    "Middleware",
     "Once",
     "Queue",
     "RateLimiter",

@@ -15,7 +15,7 @@ from .._core.wire import Json
 from ..errors import BatonError, Lost
 from ..hooks import Operation, Outcome
 from . import _outcome
-from ._job import Job
+from ._job import Job, Origin
 from ._outcome import Verdict
 
 if TYPE_CHECKING:
@@ -30,14 +30,12 @@ _DETACH_TIMEOUT = 0.1
 
 
 @dataclass(frozen=True)
-class Terms:
+class Terms(Origin):
     """The settings under which a queue's jobs are claimed, from the worker's options and the last poll."""
 
-    queue: str
-    attempts: int
+    attempts: int = 0
     """0 selects the queue's policy."""
-    time_limit: float
-    has_job_options: bool
+    time_limit: float = math.inf
 
 
 class Attempt:
@@ -233,7 +231,7 @@ class Attempt:
                 worker._report(error)
             elif verdict.verb == "acknowledge" or not loss:
                 self._report_loss(loss or error)
-            # Results can be refused, for example by a quota or a write guard. The job must not stay claimed.
+            # A quota, a write guard or a full queue can refuse results and follow-ups. The job must not stay claimed.
             is_gone = isinstance(error, Lost) and not self.job._effects
             if verdict.verb == "acknowledge" and wire.is_refusal(error) and not is_gone:
                 await self._fail_refused(error)

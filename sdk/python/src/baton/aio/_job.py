@@ -3,13 +3,39 @@
 from __future__ import annotations
 
 import json
-from typing import Any, Protocol
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Protocol
 
 from .._core import wire
 from .._core.session import Tenure
 from .._core.timing import Signal
 from .._core.wire import Json
-from ..records import Data
+from ..errors import Invalid, Lost
+from ..records import Data, NewJob, Payload, PushMiddleware
+from . import _push
+from ._push import PushOptions
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+_OUTPUT_BYTES = 64 << 10
+_FOLLOW_UPS = 1000
+# Leaves room for the output and the results within the server's default request limit of 1.5 MiB.
+_FOLLOW_UP_BYTES = 1 << 20
+_FOLLOW_UP_REMEDY = "push one follow-up whose handler pushes the rest"
+
+
+@dataclass(frozen=True)
+class Origin:
+    """The queue, cluster and client that a job was claimed from."""
+
+    queue: str = ""
+    has_job_options: bool = False
+    push_middleware: tuple[PushMiddleware, ...] = ()
+
+
+_NO_ORIGIN = Origin()
 
 
 class Claim(Protocol):
@@ -17,6 +43,7 @@ class Claim(Protocol):
 
     token: int
     lost: Signal
+    ended: bool
 
     def time_left(self) -> float: ...
 
@@ -26,11 +53,15 @@ class Claim(Protocol):
 class BaseJob:
     """A claimed job. Returning from the handler acknowledges the job, and raising an exception fails it."""
 
-    def __init__(self, message: Json, claim: Claim) -> None:
+    def __init__(self, message: Json, claim: Claim, origin: Origin) -> None:
+        self._origin = origin
         self._message = message
         self._claim = claim
         # The handler's part of the acknowledgement, by field. It is JSON, so that a child process can send it.
         self._effects: Json = {}
+        self._follow_up_bytes = 0
+        self.queue: str = origin.queue
+        """Name of the job's queue."""
         self.id: str = message["id"]
         self.token: int = claim.token
         """Fencing token of the claim."""
@@ -40,6 +71,7 @@ class BaseJob:
         self.last_error: str = message.get("last_error", "")
         self.group: str = message.get("group", "")
         self.key: str = message.get("key", "")
+        self.headers: dict[str, str] = message.get("headers", {})
 
     def __repr__(self) -> str:
         return f"<job {self.id}, attempt {self.attempt}>"
@@ -52,6 +84,11 @@ class BaseJob:
     def json(self) -> Any:
         """Parses the payload as JSON."""
         return json.loads(self.data)
+
+    @property
+    def enqueued_at(self) -> datetime | None:
+        """When the job was pushed, if that was recorded. For the job of a schedule, the time of its tick."""
+        return wire.timestamp(self._message, "enqueued_ms")
 
     @property
     def time_left(self) -> float:
@@ -67,14 +104,52 @@ class BaseJob:
         name, data = wire.to_bytes("key", key).decode(), wire.encode("value", value)
         self._effects.setdefault("results", {})[name] = data
 
+    def set_output(self, value: Payload) -> None:
+        """Sets the result that `Queue.wait` returns. It is encoded like a payload, and limited to 64 KiB."""
+        data = _push.serialize("output", value)
+        if len(data) > _OUTPUT_BYTES:
+            raise Invalid(
+                f"the output has {len(data)} bytes, but must have at most {_OUTPUT_BYTES}; "
+                "store it elsewhere and output a reference"
+            )
+        self._check_running("set_output")
+        if self._origin.has_job_options:
+            self._effects["output"] = {"data": wire.encode("output", data)}
+
+    def then_push(self, queue: str, payload: Payload, **options: Unpack[PushOptions]) -> None:
+        """Adds a follow-up: a job that is pushed atomically with the acknowledgement of this one. Does no IO.
+
+        An empty `queue` means the job's own. Raises `Invalid` beyond 1000 follow-ups or 1 MiB in total. If the server
+        refuses a follow-up, for example because its queue is full, none is pushed and the attempt fails.
+        """
+        if not self._origin.has_job_options:
+            raise wire.no_job_options("then_push")
+        job, middleware = NewJob(payload, **options), self._origin.push_middleware
+        follow_up, size = _push.encode_follow_up(queue or self.queue, job, middleware, self.headers)
+        self._check_running("then_push")
+        if len(self._effects.get("follow_ups", ())) >= _FOLLOW_UPS:
+            raise Invalid(f"a job must have at most {_FOLLOW_UPS} follow-ups; {_FOLLOW_UP_REMEDY}")
+        if (total := self._follow_up_bytes + size) > _FOLLOW_UP_BYTES:
+            raise Invalid(
+                f"the follow-ups would have {total} bytes, but must have at most {_FOLLOW_UP_BYTES}; "
+                f"use smaller payloads, or {_FOLLOW_UP_REMEDY}"
+            )
+        self._follow_up_bytes += size
+        self._effects.setdefault("follow_ups", []).append(follow_up)
+
+    def _check_running(self, call: str) -> None:
+        # Not `check`: a handler that succeeds after the loss signal is still acknowledged.
+        if self._claim.ended:
+            raise Lost(f"cannot call {call}: the attempt at job {self.id} has ended", "CLAIM_ENDED")
+
 
 class Job(BaseJob):
     """A claimed job. Its handler is cancelled when `lost` fires."""
 
     _claim: Tenure
 
-    def __init__(self, message: Json, claim: Tenure) -> None:
-        super().__init__(message, claim)
+    def __init__(self, message: Json, claim: Tenure, origin: Origin = _NO_ORIGIN) -> None:
+        super().__init__(message, claim, origin)
         # Fires at the time limit.
         self._overdue = Signal()
         # Fires when a stopping worker no longer waits for the handler.

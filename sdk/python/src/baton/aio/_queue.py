@@ -4,22 +4,43 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Iterable
-from datetime import datetime, timezone
+import math
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from .._core import wire
 from .._core.engine import EngineRef
+from .._core.timing import now
+from .._core.transport import ATTEMPT_TIMEOUT, Request
 from .._core.wire import Json
-from ..errors import BatonError, Invalid
-from ..records import DeadJob, Missed, NewJob, Overlap, Payload, Pushed, QueuePolicy, QueueStats, Schedule, ScheduleRun
-from ._job import Job
-from ._worker import Worker, WorkerOptions
+from ..errors import BatonError, Busy, Invalid, JobDead, NotFound, Unavailable
+from ..records import (
+    DeadJob,
+    Duration,
+    JobInfo,
+    JobOutput,
+    Missed,
+    NewJob,
+    Overlap,
+    Payload,
+    Pushed,
+    QueuePolicy,
+    QueueStats,
+    Schedule,
+    ScheduleRun,
+)
+from . import _push
+from ._job_info import job_info
+from ._middleware import wrap
+from ._push import PushOptions
+from ._worker import Handler, Middleware, Worker, WorkerOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-_POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention")
+_POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention", "completed_retention", "rate_period")
+_GATED_SETTINGS = ("completed_retention", "rate_limit", "rate_period")
+_LONG_WAIT = 25
 # A batch of up to this many bytes of JSON fits the server's default request limit, and is not split.
 _BATCH_BYTES = 2 << 20
 # The parts of a larger batch stay well below the limits of the server and of common proxies.
@@ -34,46 +55,96 @@ class Queue:
         self._engine = engine
         self._name = name
 
-    async def push(
-        self, payload: Payload, *, priority: int | None = None, delay: float = 0, group: str = "", key: str = ""
-    ) -> Pushed:
-        """Enqueues a job.
-
-        `priority` ranges from 0 (first) to 65535 and defaults to 1000. Jobs of one `group` run one at a time, in order.
-        Nothing is pushed while the queue has a job with the same `key`.
-        """
-        body = {"queue": self._name, **_new_job(NewJob(payload, priority, delay, group, key))}
-        return _pushed(await self._engine().write("/v1/queue/push", body))
+    async def push(self, payload: Payload, **options: Unpack[PushOptions]) -> Pushed:
+        """Enqueues a job. See `PushOptions` for the options."""
+        return await self._push(self._encode(NewJob(payload, **options)))
 
     async def push_many(self, jobs: Iterable[NewJob | Payload]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
 
         A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
         """
-        listed = wire.many("jobs", jobs)
+        return await self._push_many(map(self._encode, wire.many("jobs", jobs)))
+
+    def _encode(self, job: NewJob | Payload) -> Json:
+        """Runs the push middleware, so it must be called in the application's thread and context."""
+        job = job if isinstance(job, NewJob) else NewJob(job)
+        return _push.encode_job(self._name, job, self._engine.push_middleware)
+
+    async def _push(self, job: Json) -> Pushed:
+        await self._require_options(job)
+        return _pushed(await self._engine().write("/v1/queue/push", {"queue": self._name, **job}))
+
+    async def _push_many(self, jobs: Iterable[Json]) -> list[Pushed]:
+        parts, fields = await _split(jobs)
+        await self._require_options(fields)
         pushed: list[Pushed] = []
-        for part in await _encode_batch(listed):
+        for part in parts:
             try:
                 response = await self._engine().write("/v1/queue/push-all", {"queue": self._name, "jobs": part})
             except BatonError as error:
                 if pushed:
-                    error.args = (f"pushed the first {len(pushed)} of {len(listed)} jobs, then failed: {error}",)
+                    total = sum(map(len, parts))
+                    error.args = (f"pushed the first {len(pushed)} of {total} jobs, then failed: {error}",)
                     error.pushed = pushed
                 raise
             pushed += map(_pushed, response.get("jobs", ()))
         return pushed
 
+    async def _require_options(self, fields: Iterable[str]) -> None:
+        for field in _push.GATED_OPTIONS.keys() & fields:
+            await self._engine().require_job_options(f"a job with {_push.GATED_OPTIONS[field]}")
+
+    async def job(self, job_id: str) -> JobInfo:
+        """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
+        return await self._look_up(Request("/v1/queue/job", {"queue": self._name, "id": job_id}))
+
+    async def wait(self, job_id: str, timeout: Duration | None = None) -> JobOutput | None:
+        """Waits through retries and outages until a job is completed, and returns its output, if any.
+
+        Raises `JobDead` if the job is dead-lettered, `Busy` at the timeout, and `NotFound` like `job`.
+        """
+        expiry = math.inf if timeout is None else now() + wire.duration("timeout", timeout)
+        # The last response needs time to arrive.
+        deadline, name = expiry + ATTEMPT_TIMEOUT, f"job {job_id!r} of queue {self._name!r}"
+        try:
+            await self._engine().require_job_options("wait", deadline=deadline)
+            while True:
+                wait = min(max(expiry - now(), 0), _LONG_WAIT)
+                body = {"queue": self._name, "id": job_id, "wait_ms": wire.millis("timeout", wait)}
+                request = Request("/v1/queue/wait", body, deadline=deadline, wait=wait, waits_once=True)
+                info = await self._look_up(request)
+                if info.state == "COMPLETED":
+                    return info.output
+                if info.state == "DEAD":
+                    raise JobDead(f"{name} failed in attempt {info.attempt}: {info.last_error}")
+                if now() >= expiry:
+                    raise Busy(f"{name} has not finished in time: it is {info.state}")
+        except Unavailable as error:
+            if now() < expiry:
+                raise
+            raise Busy(f"{name} was not seen to finish in time: {error}") from None
+
+    async def _look_up(self, request: Request) -> JobInfo:
+        try:
+            return job_info(await self._engine().send(request))
+        except NotFound as error:
+            raise NotFound(
+                f"queue {self._name!r} has no job {request.body['id']!r}; "
+                "an acknowledged job is kept only for the policy's completed_retention",
+                error.reason,
+            ) from None
+
     async def stats(self) -> QueueStats:
         """Counts the jobs by state."""
-        stats = await self._engine().read("/v1/queue/stats", {"queue": self._name})
-        return QueueStats(
-            *(int(stats.get(name, 0)) for name in ("free", "taken", "delayed", "behind", "dead", "waiting"))
-        )
+        return _stats(await self._engine().read("/v1/queue/stats", {"queue": self._name}))
 
     async def set_policy(self, policy: QueuePolicy, *, reset: bool = False) -> QueuePolicy:
         """Stores the specified settings and returns the whole policy. `reset` restores the others to their default."""
         fields = {}
         for name, value in vars(policy).items():
+            if value is not None and name in _GATED_SETTINGS:
+                await self._engine().require_job_options(f"a policy with {name}")
             if value is not None and name in _POLICY_DURATIONS:
                 fields[f"{name}_ms"] = wire.millis(name, value)
             elif value is not None:
@@ -81,12 +152,7 @@ class Queue:
         response = await self._engine().write(
             "/v1/queue/policy", {"queue": self._name, "policy": fields, "reset": reset}
         )
-        stored: Json = {}
-        for name in vars(policy):
-            value = response.get("policy", {}).get(f"{name}_ms" if name in _POLICY_DURATIONS else name)
-            if value is not None:
-                stored[name] = int(value) / 1000 if name in _POLICY_DURATIONS else int(value)
-        return QueuePolicy(**stored)
+        return _policy(response)
 
     async def dead(self, *, after: str = "", limit: int = 100) -> list[DeadJob]:
         """Returns one page of the dead-letter queue. `after` is the last ID of the previous page."""
@@ -121,7 +187,7 @@ class Queue:
         `cron` may start with a field for the seconds. `time_zone` is an IANA name, and defaults to UTC.
         """
         fields = {"cron": cron, "time_zone": time_zone, "missed": missed, "overlap": overlap}
-        return await self._set_schedule(name, {**fields, **_content(payload, priority)})
+        return await self._set_schedule(name, {**fields, **_push.content(payload, priority)})
 
     async def pause_schedule(self, name: str) -> Schedule:
         """Suspends a schedule. Ticks that pass meanwhile push no job."""
@@ -156,48 +222,53 @@ class Queue:
             raise Invalid("the queue name must not be empty")
         return {"queue": self._name}
 
-    def worker(self, handler: Callable[[Job], Awaitable[object]], **options: Unpack[WorkerOptions]) -> Worker:
-        """Returns a worker that runs in the background once it is started with `await` or `async with`."""
-        return Worker(self._engine, self._name, handler, options)
+    def worker(
+        self, handler: Handler, *, middleware: Sequence[Middleware] = (), **options: Unpack[WorkerOptions]
+    ) -> Worker:
+        """Returns a worker that runs in the background once it is started with `await` or `async with`.
 
-    async def work(self, handler: Callable[[Job], Awaitable[object]], **options: Unpack[WorkerOptions]) -> None:
+        `middleware` wraps the handler. The first one is the outermost.
+        """
+        return Worker(self._engine, self._name, wrap(handler, middleware), options)
+
+    async def work(
+        self, handler: Handler, *, middleware: Sequence[Middleware] = (), **options: Unpack[WorkerOptions]
+    ) -> None:
         """Runs a worker until the client is closed. Cancelling the call stops the worker gracefully."""
-        async with self.worker(handler, **options) as worker:
-            await worker.wait()
-        await self._engine().finish_close(asyncio.current_task())
+        await self.worker(handler, middleware=middleware, **options)._work()
 
 
-async def _encode_batch(jobs: list[NewJob | Payload]) -> list[list[Json]]:
-    """Encodes all jobs, and divides them into requests."""
+async def _split(jobs: Iterable[Json]) -> tuple[list[list[Json]], set[str]]:
+    """Divides encoded jobs into requests. Also returns the fields that any of the jobs has."""
     parts: list[list[Json]] = [[]]
+    fields: set[str] = set()
     total = part_size = 0
     for job in jobs:
-        encoded = _new_job(job if isinstance(job, NewJob) else NewJob(job))
-        size = len(json.dumps(encoded, default=repr))
+        size = len(json.dumps(job, default=repr))
         if parts[-1] and (part_size + size > _PART_BYTES or len(parts[-1]) == _PART_JOBS):
             parts.append([])
             part_size = 0
             # Encoding millions of jobs must not hold up the session's renewals.
             await asyncio.sleep(0)
-        parts[-1].append(encoded)
+        parts[-1].append(job)
+        fields.update(job)
         part_size += size
         total += size
-    return parts if total > _BATCH_BYTES else [[job for part in parts for job in part]]
+    return parts if total > _BATCH_BYTES else [[job for part in parts for job in part]], fields
 
 
-def _new_job(job: NewJob) -> Json:
-    delay = wire.millis("delay", job.delay)
-    return {**_content(job.payload, job.priority), "delay_ms": delay, "group": job.group, "key": job.key}
+def _stats(stats: Json) -> QueueStats:
+    names = ("free", "taken", "delayed", "behind", "dead", "waiting", "completed")
+    return QueueStats(*(int(stats.get(name, 0)) for name in names))
 
 
-def _content(payload: Payload, priority: int | None) -> Json:
-    if not isinstance(payload, (str, bytes)):
-        try:
-            payload = json.dumps(payload, allow_nan=False)
-        except (TypeError, ValueError) as error:
-            raise Invalid(f"invalid payload: {error}; pass str, bytes or a JSON value") from None
-    body: Json = {"data": wire.encode("payload", payload)}
-    return body if priority is None else {**body, "priority": priority}
+def _policy(response: Json) -> QueuePolicy:
+    stored: Json = {}
+    for name in QueuePolicy.__annotations__:
+        value = response.get("policy", {}).get(f"{name}_ms" if name in _POLICY_DURATIONS else name)
+        if value is not None:
+            stored[name] = int(value) / 1000 if name in _POLICY_DURATIONS else int(value)
+    return QueuePolicy(**stored)
 
 
 def _pushed(response: Json) -> Pushed:
@@ -206,7 +277,7 @@ def _pushed(response: Json) -> Pushed:
 
 def _schedule(info: Json) -> Schedule:
     schedule, last_run = info["schedule"], None
-    if (run := info.get("last_run")) and (tick := _time(run, "scheduled_ms")):
+    if (run := info.get("last_run")) and (tick := wire.timestamp(run, "scheduled_ms")):
         last_run = ScheduleRun(tick, run.get("job", ""), run.get("result", "UNKNOWN"), run.get("detail", ""))
     return Schedule(
         schedule["name"],
@@ -217,14 +288,9 @@ def _schedule(info: Json) -> Schedule:
         schedule.get("missed", "SKIP"),
         schedule.get("overlap", "ALLOW"),
         bool(schedule.get("paused")),
-        _time(info, "next_run_ms"),
+        wire.timestamp(info, "next_run_ms"),
         last_run,
-        _time(info, "last_success_ms"),
+        wire.timestamp(info, "last_success_ms"),
         info.get("failures", 0),
         info.get("problem", ""),
     )
-
-
-def _time(message: Json, field: str) -> datetime | None:
-    millis = int(message.get(field, 0))
-    return datetime.fromtimestamp(millis / 1000, timezone.utc) if millis else None

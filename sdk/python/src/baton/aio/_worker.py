@@ -17,6 +17,7 @@ from .._core.transport import Request, request_id
 from .._core.wire import Json
 from .._core.work import current_enclosure, open_blocks
 from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, OutcomeUnknown, Unsupported
+from ..records import Duration
 from ._attempt import Attempt, Terms
 from ._job import Job
 from ._outcome import ChildFailed
@@ -31,6 +32,10 @@ _SIGNAL_GRACE = 25
 _GIVE_UP_TIMEOUT = 1.0
 _UINT32_MAX = 2**32 - 1
 
+Handler = Callable[[Job], Awaitable[object]]
+Middleware = Callable[[Job, Handler], Awaitable[object]]
+"""Wraps a handler: gets the job and the next handler, and decides the outcome like a handler."""
+
 
 def is_handler_of(worker: object) -> bool:
     """Returns whether the caller is a handler of the worker. Waiting for that worker would deadlock."""
@@ -38,15 +43,15 @@ def is_handler_of(worker: object) -> bool:
 
 
 class WorkerOptions(TypedDict, total=False):
-    """Keyword arguments of a worker. Durations are in seconds."""
+    """Keyword arguments of a worker."""
 
     concurrency: int
     """Maximum number of handlers that run at once. Default: 1."""
-    grace: float
+    grace: Duration
     """How long a stopping worker waits before it signals its handlers. Default: 30, or 25 with `stop_on_signals`."""
     attempts: int | None
     """Attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25."""
-    time_limit: float | None
+    time_limit: Duration | None
     """Maximum duration of an attempt. Default: that of the queue's policy, or unlimited."""
     on_error: Callable[[BaseException], object] | None
     """Called with each error of a handler or of the worker, such as `Lost`. Default: log a warning."""
@@ -72,7 +77,7 @@ class Worker:
         self,
         engine: EngineRef,
         queue: str,
-        handler: Callable[[Job], Awaitable[object]],
+        handler: Handler,
         options: WorkerOptions,
         pool: ProcessPool | None = None,
     ) -> None:
@@ -89,9 +94,9 @@ class Worker:
         self._concurrency = wire.count("concurrency", options.get("concurrency", 1))
         self._stop_on_signals = bool(options.get("stop_on_signals"))
         grace = options.get("grace", _SIGNAL_GRACE if self._stop_on_signals else _DEFAULT_GRACE)
-        self._grace = wire.seconds("grace", grace)
+        self._grace = wire.duration("grace", grace)
         self._max_attempts = None if attempts is None else wire.count("attempts", attempts)
-        self._time_limit = None if time_limit is None else wire.seconds("time_limit", time_limit, positive=True)
+        self._time_limit = None if time_limit is None else wire.duration("time_limit", time_limit, positive=True)
         self._on_error = options.get("on_error")
         self._pool = pool
         # Returning the job of a running handler is safe only if the handler is killed, or the process is about to exit.
@@ -148,6 +153,11 @@ class Worker:
         await self._finished.wait()
         if self._error:
             raise self._error
+
+    async def _work(self) -> None:
+        async with self:
+            await self.wait()
+        await self._engine().finish_close(asyncio.current_task())
 
     def _subscribe_to_signals(self, post: Callable[[Callable[[], None]], object]) -> None:
         """Must first be called on the main thread. `post` schedules a call on the event loop."""
@@ -257,9 +267,10 @@ class Worker:
         policy = response.get("policy", {})
         return Terms(
             self._queue,
+            bool(response.get("has_job_options")),
+            self._engine.push_middleware,
             self._max_attempts or (0 if policy.get("attempts") else _DEFAULT_ATTEMPTS),
             self._time_limit or int(policy.get("time_limit_ms", 0)) / 1000 or math.inf,
-            bool(response.get("has_job_options")),
         )
 
     async def _poll(self, session: Session) -> list[Attempt]:
@@ -286,7 +297,7 @@ class Worker:
     def _start(self, session: Session, terms: Terms, message: Json) -> Attempt:
         claim = session.add_claim(terms.queue, message["id"], int(message["fencing_token"]))
         claim.depend_on(self._enclosure.tenures)
-        attempt = Attempt(self, terms, Job(message, claim))
+        attempt = Attempt(self, terms, Job(message, claim, terms))
         task = self._attempts[attempt] = self._engine().spawn(attempt.run())
         task.add_done_callback(lambda _: self._free_slot(attempt))
         return attempt

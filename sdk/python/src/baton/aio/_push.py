@@ -1,0 +1,137 @@
+"""The encoding of payloads, new jobs and follow-ups."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import json
+from collections.abc import Mapping, Sequence
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
+from typing import TypedDict, get_args
+from uuid import UUID
+
+from .._core import wire
+from .._core.wire import Json
+from ..errors import Invalid
+from ..records import Duration, NewJob, OnDuplicate, Payload, PushMiddleware
+
+# The fields of a job that need the capability `job-options`, and the option that sets each.
+GATED_OPTIONS = {
+    "headers": "headers",
+    "attempts": "attempts",
+    "time_limit_ms": "time_limit",
+    "start_ms": "start_at",
+    "on_duplicate": "on_duplicate",
+}
+_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+# Covers the numeric fields and the framing of one follow-up.
+_FOLLOW_UP_OVERHEAD = 128
+
+
+class PushOptions(TypedDict, total=False):
+    """Keyword arguments of a push."""
+
+    priority: int | None
+    """From 0 (first) to 65535. Default: 1000."""
+    delay: Duration
+    """Time after which the job becomes available."""
+    group: str
+    """The jobs of one group run one at a time, in order."""
+    key: str
+    """Deduplication key. See `on_duplicate`."""
+    headers: Mapping[str, str] | None
+    """Metadata for the handler and its middleware. At most 64 headers and 8 KiB."""
+    attempts: int | None
+    """Attempts after which the job is dead-lettered. Overrides the worker's option and the queue's policy."""
+    time_limit: Duration | None
+    """Maximum duration of each attempt. Overrides the worker's option and the queue's policy."""
+    start_at: datetime | None
+    """When the job becomes available. Needs a time zone, and cannot be combined with `delay` or `group`."""
+    on_duplicate: OnDuplicate
+    """The effect of the push if the queue has a job with the same `key`. Default: `SKIP`."""
+
+
+def _to_json(value: object) -> object:
+    if isinstance(value, NewJob):
+        raise TypeError("NewJob is only for push_many")
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    # A JSON number would lose digits of a Decimal in most consumers.
+    if isinstance(value, (UUID, Decimal)):
+        return str(value)
+    if isinstance(value, Enum):
+        return value.value
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+_ENCODER = json.JSONEncoder(allow_nan=False, default=_to_json)
+
+
+def serialize(name: str, value: Payload) -> bytes:
+    """Returns the bytes of a payload or an output."""
+    if not isinstance(value, (str, bytes)):
+        try:
+            value = _ENCODER.encode(value)
+        except (TypeError, ValueError) as error:
+            raise Invalid(f"invalid {name}: {error}; pass str, bytes, a dataclass or a JSON value") from None
+    return wire.to_bytes(name, value)
+
+
+def content(payload: Payload, priority: int | None) -> Json:
+    body: Json = {"data": base64.b64encode(serialize("payload", payload)).decode()}
+    return body if priority is None else {**body, "priority": priority}
+
+
+def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) -> Json:
+    """Returns the message NewJob. Omits the options that have their default, which then need no capability."""
+    body = content(job.payload, job.priority)
+    body.update(delay_ms=wire.duration_millis("delay", job.delay), group=job.group, key=job.key)
+    if job.attempts:
+        body["attempts"] = wire.count("attempts", job.attempts)
+    if job.time_limit:
+        body["time_limit_ms"] = wire.duration_millis("time_limit", job.time_limit)
+    if job.start_at is not None:
+        body["start_ms"] = _start_millis(job.start_at)
+    if job.on_duplicate != "SKIP":
+        body["on_duplicate"] = wire.choice("on_duplicate", job.on_duplicate, get_args(OnDuplicate))
+    if (job.headers or middleware) and (headers := _headers(queue, job.headers or {}, middleware)):
+        body["headers"] = headers
+    return body
+
+
+def _start_millis(start: datetime) -> int:
+    if not isinstance(start, datetime) or start.utcoffset() is None:
+        raise Invalid(f"invalid start_at {start!r}: expected a datetime with a time zone, such as timezone.utc")
+    # Rounding up keeps the job from starting early.
+    return max(-((_EPOCH - start) // timedelta(milliseconds=1)), 1)
+
+
+def _headers(queue: str, given: Mapping[str, str], middleware: Sequence[PushMiddleware]) -> dict[str, str]:
+    if not isinstance(given, Mapping):
+        raise Invalid(f"invalid headers {given!r:.60}: expected a dict")
+    headers = dict(given)
+    for edit in middleware:
+        edit(queue, headers)
+    return {wire.text("header name", name): wire.text(f"header {name}", value) for name, value in headers.items()}
+
+
+def encode_follow_up(
+    queue: str, job: NewJob, middleware: Sequence[PushMiddleware], parent_headers: Mapping[str, str]
+) -> tuple[Json, int]:
+    """Returns the message FollowUp and its size. Checks every type, because the acknowledgement must be encodable."""
+    texts = [wire.text("queue", queue), wire.text("group", job.group), wire.text("key", job.key)]
+    if job.priority is not None and not isinstance(job.priority, int):
+        raise Invalid(f"invalid priority {job.priority!r}: expected an integer from 0 to 65535")
+    body = encode_job(queue, job, middleware)
+    headers = body.setdefault("headers", {})
+    # A tracestate is valid only with its traceparent.
+    for name in ("baggage",) if "traceparent" in headers else ("baggage", "traceparent", "tracestate"):
+        if parent_headers.get(name):
+            headers.setdefault(name, wire.text(f"header {name}", parent_headers[name]))
+    payload_size = len(body["data"].rstrip("=")) * 3 // 4
+    text_size = sum(len(text.encode()) for text in (*texts, *headers, *headers.values()))
+    return {"queue": queue, "job": body}, _FOLLOW_UP_OVERHEAD + payload_size + text_size

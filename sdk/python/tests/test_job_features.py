@@ -1,0 +1,148 @@
+"""Outputs, follow-ups, headers, push options, progress, postponing and workers of several queues."""
+
+import asyncio
+import dataclasses
+import json
+import uuid
+from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+
+import handlers
+import pytest
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from support import PATIENCE, reply
+from test_jobs import Inbox
+
+import baton
+from baton.opentelemetry import TraceJobs, inject
+
+HOUR = timedelta(hours=1)
+TRACE = {"traceparent": f"00-{'1' * 32}-{'2' * 16}-01", "tracestate": "a=b", "baggage": "c=d"}
+in_threads_and_processes = pytest.mark.parametrize("processes", [False, True])
+
+
+@pytest.fixture
+def jobs(client, name):
+    """A queue that keeps its completed jobs."""
+    queue = client.queue(name)
+    queue.set_policy(baton.QueuePolicy(completed_retention=HOUR))
+    return queue
+
+
+@in_threads_and_processes
+def test_output_and_follow_up_pass_through_middleware(baton_server, jobs, name, processes):
+    with baton.Client(baton_server.endpoint, push_middleware=[handlers.stamp]) as client:
+        pushed = client.queue(name).push(f"{name}-next", headers={**TRACE, "tenant": "t"})
+        middleware = [handlers.outer, handlers.inner]
+        with client.queue(name).worker(handlers.continue_in, middleware=middleware, processes=processes):
+            assert jobs.wait(pushed.id, PATIENCE).json() == {"queue": name, "path": "outer inner"}
+        [reference] = jobs.job(pushed.id).follow_ups
+        follow_up = client.queue(reference.queue).job(reference.id)
+    assert (follow_up.headers, follow_up.priority) == ({**TRACE, "stamped-for": f"{name}-next"}, 7)
+
+
+def test_refused_follow_up_fails_the_job(client, jobs, name):
+    full = client.queue(f"{name}-full")
+    full.set_policy(baton.QueuePolicy(capacity=1))
+    full.push("x")
+    with jobs.worker(handlers.continue_in), pytest.raises(baton.JobDead, match="QueueFull"):
+        jobs.wait(jobs.push(f"{name}-full", attempts=1).id, PATIENCE)
+
+
+def test_limits_are_enforced_in_the_call_that_exceeds_them(client, jobs, name):
+    seen = Inbox()
+
+    def handler(job):
+        seen.put(job)
+        with pytest.raises(baton.Invalid, match="at most 65536"):
+            job.set_output(bytes(65537))
+        with pytest.raises(baton.Invalid, match="invalid key"):
+            job.then_push("", "x", key=b"k")
+        job.set_output(bytes(65536))
+        job.then_push(f"{name}-next", bytes(880_000))
+        with pytest.raises(baton.Invalid, match="at most 1048576"):
+            job.then_push("", bytes(200_000))
+        for _ in range(999):
+            job.then_push(f"{name}-next", "")
+        with pytest.raises(baton.Invalid, match="at most 1000 follow-ups"):
+            job.then_push("", "")
+
+    with jobs.worker(handler, attempts=1):
+        jobs.wait(jobs.push("x").id, PATIENCE)
+    assert client.queue(f"{name}-next").stats().available == 1000
+    with pytest.raises(baton.Lost, match="has ended"):
+        seen.next().then_push("", "late")
+
+
+def test_middleware_cannot_hide_a_handler_that_returns_a_coroutine(jobs):
+    with jobs.worker(lambda job: asyncio.sleep(0), middleware=[handlers.outer], attempts=1):
+        with pytest.raises(baton.JobDead, match="returned a coroutine"):
+            jobs.wait(jobs.push("x").id, PATIENCE)
+
+
+def test_wait_tells_a_timeout_from_a_missing_job(jobs):
+    pushed = jobs.push("x")
+    with pytest.raises(baton.Busy, match="AVAILABLE"):
+        jobs.wait(pushed.id, timedelta(milliseconds=20))
+    jobs.cancel(pushed.id)
+    with pytest.raises(baton.NotFound, match="completed_retention"):
+        jobs.wait(pushed.id)
+
+
+def test_one_trace_spans_a_blocking_producer_and_an_asyncio_pipeline(baton_server, jobs, name):
+    spans, provider = InMemorySpanExporter(), TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(spans))
+
+    async def handler(job):
+        if job.text == "first":
+            job.then_push("", "second")
+
+    async def work(job_id):
+        async with baton.aio.Client(baton_server.endpoint, push_middleware=[inject]) as client:
+            queue = client.queue(name)
+            async with queue.worker(handler, middleware=[TraceJobs(tracer_provider=provider)]):
+                await queue.wait(job_id, PATIENCE)
+                assert await queue.wait((await queue.job(job_id)).follow_ups[0].id, PATIENCE) is None
+
+    with baton.Client(baton_server.endpoint, push_middleware=[inject]) as client:
+        with provider.get_tracer("test").start_as_current_span("order"):
+            [pushed] = client.queue(name).push_many(["first"])
+    asyncio.run(work(pushed.id))
+    order, first, second = spans.get_finished_spans()
+    assert (first.parent.span_id, second.parent.span_id) == (order.context.span_id, first.context.span_id)
+
+
+def test_payload_may_hold_dataclasses_uuids_dates_and_decimals(jobs):
+    order = dataclasses.make_dataclass("Order", ["id", "days", "total"])
+    pushed = jobs.push(order(uuid.UUID(int=1), [date(2026, 1, 2)], Decimal("0.10")))
+    expected = {"id": str(uuid.UUID(int=1)), "days": ["2026-01-02"], "total": "0.10"}
+    assert json.loads(jobs.job(pushed.id).data) == expected
+
+
+def test_replace_updates_a_waiting_job(jobs):
+    first = jobs.push("old", key="k", delay=HOUR, on_duplicate="REPLACE")
+    start = datetime(2100, 1, 1, tzinfo=timezone.utc)
+    assert jobs.push("new", key="k", start_at=start, on_duplicate="REPLACE") == baton.Pushed(first.id, existed=True)
+    assert (jobs.job(first.id).data, jobs.job(first.id).due_at) == (b"new", start)
+
+
+@pytest.mark.parametrize(
+    "options", [{"start_at": datetime(2100, 1, 1)}, {"on_duplicate": "merge"}, {"headers": {"a": 1}}, {"delay": -HOUR}]
+)
+def test_invalid_push_option_is_refused(client, name, options):
+    with pytest.raises(baton.Invalid, match="invalid"):
+        client.queue(name).push("x", **options)
+
+
+def test_only_new_options_need_the_capability(proxy, name):
+    proxy.rules["/v1/capabilities"] = lambda request: reply({})
+    with baton.Client(proxy.endpoint) as client:
+        queue = client.queue(name)
+        queue.push("x", headers={}, on_duplicate="SKIP")
+        with pytest.raises(baton.Unsupported, match="time_limit needs the capability"):
+            queue.push_many(["y", baton.NewJob("z", time_limit=HOUR)])
+        assert queue.stats().available == 1
+        del proxy.rules["/v1/capabilities"]
+        queue.push("z", time_limit=HOUR)
