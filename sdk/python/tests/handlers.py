@@ -3,6 +3,7 @@
 import os
 import signal
 import time
+from datetime import timedelta
 
 from support import PATIENCE
 
@@ -43,3 +44,13 @@ def continue_in(job):
     """Pushes a follow-up to the queue that the payload names."""
     job.then_push(job.text, {"parent": job.id}, priority=7)
     job.set_output({"queue": job.queue, "path": job.headers.get("path")})
+
+
+def postpone(job):
+    raise baton.Postpone(timedelta(hours=1))
+
+
+def count_until_lost(job):
+    for percent in range(200):
+        job.report_progress(percent, f"step {percent}")
+    job.lost.wait(PATIENCE)

@@ -12,7 +12,7 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from support import PATIENCE, reply
+from support import PATIENCE, eventually, refusal, reply
 from test_jobs import Inbox
 
 import baton
@@ -146,3 +146,28 @@ def test_only_new_options_need_the_capability(proxy, name):
         assert queue.stats().available == 1
         del proxy.rules["/v1/capabilities"]
         queue.push("z", time_limit=HOUR)
+
+
+@in_threads_and_processes
+def test_progress_is_coalesced_and_clamped(proxy, jobs, name, processes):
+    pushed = jobs.push("x")
+    with baton.Client(proxy.endpoint) as client:
+        with client.queue(name).worker(handlers.count_until_lost, processes=processes, grace=0):
+            eventually(lambda: jobs.job(pushed.id).progress == baton.JobProgress(100, "step 199"))
+    assert len(proxy.seen("/v1/queue/progress")) < 10
+
+
+@in_threads_and_processes
+def test_postponing_uses_no_attempt(jobs, processes):
+    pushed, errors = jobs.push("x"), Inbox()
+    with jobs.worker(handlers.postpone, attempts=1, processes=processes, on_error=errors.put):
+        eventually(lambda: jobs.stats().delayed)
+    info = jobs.job(pushed.id)
+    assert (info.attempt, info.due_at - info.enqueued_at >= HOUR, errors.empty()) == (0, True, True)
+
+
+def test_refused_postponement_fails_the_job(proxy, jobs, name):
+    proxy.rules["/v1/queue/return"] = lambda request: refusal("QUOTA_EXCEEDED", "no room")
+    with baton.Client(proxy.endpoint) as client, client.queue(name).worker(handlers.postpone, attempts=1):
+        with pytest.raises(baton.JobDead, match="no room"):
+            jobs.wait(jobs.push("x").id, PATIENCE)

@@ -105,6 +105,14 @@ class JobFailed(Exception):
         self.permanent = permanent
 
 
+class Postpone(Exception):
+    """Raised by a job handler to run the job again after `delay`, without using an attempt."""
+
+    def __init__(self, delay: Duration) -> None:
+        super().__init__(delay)
+        self.delay = _delay("delay", delay)
+
+
 def _delay(name: str, value: Duration) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if not 0 <= seconds < float("inf"):

@@ -8,7 +8,7 @@ from typing import Literal, Optional
 
 from .records import SessionState
 
-Outcome = Literal["ok", "busy", "lost", "cancelled", "error"]
+Outcome = Literal["ok", "busy", "lost", "cancelled", "error", "postponed"]
 
 Completion = Callable[[Outcome, Optional[BaseException]], object]
 """Receives the outcome of an operation, and its error if there was one."""

@@ -13,6 +13,7 @@ from opentelemetry.propagators.composite import CompositePropagator
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from . import Handler, Job, aio
+from .errors import Postpone
 from .hooks import Completion, Hook, Operation, Outcome
 from .records import SessionState
 
@@ -138,6 +139,8 @@ class TraceJobs:
         token = context.attach(trace.set_span_in_context(span, parent))
         try:
             yield
+        except Postpone:
+            raise
         except BaseException as error:
             span.set_status(trace.StatusCode.ERROR)
             span.record_exception(error)

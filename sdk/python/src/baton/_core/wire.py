@@ -76,6 +76,11 @@ def text(name: str, value: str) -> str:
     return value
 
 
+def display_text(value: str, limit: int = 1000) -> str:
+    """Makes a message valid UTF-8. The default limit is the number of characters that the server stores."""
+    return value[:limit].encode(errors="replace").decode()
+
+
 def choice(name: str, value: T, choices: Sequence[str]) -> T:
     """Validates the name of an enum value."""
     if value not in choices:

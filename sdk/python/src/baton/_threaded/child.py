@@ -12,20 +12,23 @@ import signal
 import socket
 import sys
 import threading
+import time
 from collections.abc import Callable
 from typing import Any, BinaryIO
 
 from .._core.timing import Signal, now
 from .._core.wire import Json
 from ..aio import _outcome
-from ..aio._job import BaseJob, Origin
-from ..errors import JobFailed, Lost
+from ..aio._job import BaseJob, Claim, Origin
+from ..errors import JobFailed, Lost, Postpone
 from ..records import PushMiddleware
 from . import channel, runner
 from .handler import Job, call_handler
 
 # Whether this process is a child that is importing its handler.
 is_loading = False
+# Keeps a handler that reports in a tight loop from flooding the parent's event loop.
+_PROGRESS_INTERVAL = 0.1
 
 
 class _Claim:
@@ -55,14 +58,30 @@ class _Claim:
 class _Job(Job):
     """A job without a client. Its loss callbacks run on the thread that reads the channel."""
 
-    def __init__(self, message: Json, claim: _Claim, origin: Origin) -> None:
+    def __init__(self, message: Json, claim: _Claim, origin: Origin, child: _Child) -> None:
         BaseJob.__init__(self, message, claim, origin)
         self.lost = runner.Signal(claim.lost)
+        self._child = child
+        self._progress: Json | None = None
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         # A loss during the subscription would otherwise call back twice.
         pending = [callback]
         self._claim.lost._subscribe(lambda: pending and pending.pop()())
+
+    def _publish_progress(self, progress: Json) -> None:
+        previous, self._progress = self._progress, progress
+        # A fork of the handler must not write to the channel.
+        if previous is None and os.getpid() == self._child.pid:
+            # The first value does not wait for a thread, which the handler could keep from the GIL.
+            self._child.send_progress(self._claim, progress)
+            threading.Thread(target=self._forward_progress, args=(progress,), name="baton", daemon=True).start()
+
+    def _forward_progress(self, sent: Json) -> None:
+        while not self._claim.ended:
+            time.sleep(_PROGRESS_INTERVAL)
+            if (latest := self._progress) and latest != sent:
+                self._child.send_progress(self._claim, sent := latest)
 
 
 class _Unpickler(pickle.Unpickler):
@@ -83,7 +102,9 @@ class _Unpickler(pickle.Unpickler):
 
 class _Child:
     def __init__(self, connection: socket.socket) -> None:
+        self.pid = os.getpid()
         self._connection = connection
+        self._sending = threading.RLock()
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._is_busy = False
         self._push_middleware: tuple[PushMiddleware, ...] = ()
@@ -95,7 +116,6 @@ class _Child:
             return
         threading.Thread(target=self._read, args=(reader,), name="baton", daemon=True).start()
         self._send({"type": "ready"})
-        pid = os.getpid()
         while job := self._jobs.get():
             raised = call_handler(handler, job)
             job._claim.ended = True
@@ -103,11 +123,17 @@ class _Child:
             for stream in (sys.stdout, sys.stderr):
                 with contextlib.suppress(Exception):
                     stream.flush()
-            if os.getpid() != pid:
+            if os.getpid() != self.pid:
                 # A fork of the handler has no say in the outcome.
                 os._exit(1 if raised else 0)
             self._is_busy = False
-            self._send({"type": "done", "effects": job._effects, "failure": raised and _describe(raised)})
+            self._send({"type": "done", "effects": job._effects, **_describe(raised)})
+
+    def send_progress(self, claim: Claim, progress: Json) -> None:
+        # After `done`, the parent would take the message for the progress of the next job.
+        with self._sending:
+            if not claim.ended:
+                self._send({"type": "progress", "progress": progress})
 
     def _load(self, setup: Json) -> Callable[[Job], object] | None:
         global is_loading
@@ -122,7 +148,7 @@ class _Child:
         return handler
 
     def _send(self, message: Json) -> None:
-        with contextlib.suppress(OSError):  # The reader notices that the parent is gone.
+        with self._sending, contextlib.suppress(OSError):  # The reader notices that the parent is gone.
             self._connection.sendall(channel.encode(message))
 
     def _read(self, reader: BinaryIO) -> None:
@@ -131,7 +157,8 @@ class _Child:
                 claim = _Claim(int(message["job"]["fencing_token"]), message["claim"])
                 self._is_busy = True
                 name, has_job_options = message["origin"]
-                self._jobs.put(_Job(message["job"], claim, Origin(name, has_job_options, self._push_middleware)))
+                origin = Origin(name, has_job_options, self._push_middleware)
+                self._jobs.put(_Job(message["job"], claim, origin, self))
             elif message["type"] == "claim":
                 claim.update(message["claim"])
         if self._is_busy:
@@ -139,12 +166,16 @@ class _Child:
         self._jobs.put(None)
 
 
-def _describe(raised: Exception) -> Json:
-    """Returns the arguments of `ChildFailed`."""
+def _describe(raised: Exception | None) -> Json:
+    """Returns the fields of `done` for a handler's exception. `failure` has the arguments of `ChildFailed`."""
+    if raised is None:
+        return {}
+    if isinstance(raised, Postpone):
+        return {"postpone": raised.delay}
     failure: Json = {"reason": _outcome.reason(raised), "stack_trace": _outcome.stack_trace(raised)}
     if isinstance(raised, JobFailed):
         failure.update(retry_in=raised.retry_in, permanent=bool(raised.permanent))
-    return failure
+    return {"failure": failure}
 
 
 def _die_with_parent(lifeline: int) -> None:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from .. import aio
 from .._core import timing
 from .._core.engine import EngineRef
+from .._core.wire import Json
 from ..aio._job import BaseJob
 from ..aio._middleware import wrap
 from ..errors import Invalid, JobFailed
@@ -26,6 +27,7 @@ class Job(BaseJob):
     def __init__(self, run: Runner, inner: aio.Job) -> None:
         super().__init__(inner._message, inner._claim, inner._origin)
         self._run = run
+        self._inner = inner
         self._effects = inner._effects
         self.lost: Signal = Signal(inner.lost)
         """Fires when the handler should stop. A handler gives up by raising, because returning acknowledges."""
@@ -33,6 +35,9 @@ class Job(BaseJob):
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls `callback` when `lost` fires. A client's callbacks share one thread."""
         self._run.when(self._claim.lost, callback)
+
+    def _publish_progress(self, progress: Json) -> None:
+        self._inner._publish_progress(progress)
 
 
 Handler = Callable[[Job], object]

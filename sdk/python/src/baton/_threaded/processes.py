@@ -19,7 +19,7 @@ from .._core.session import Tenure
 from .._core.timing import Signal, backoff, now, uncancellable, wait_any
 from .._core.wire import Json
 from ..aio._outcome import ChildFailed
-from ..errors import BatonError, Invalid
+from ..errors import BatonError, Invalid, Postpone
 from ..records import PushMiddleware
 from . import channel, child
 from .handler import Handler
@@ -92,7 +92,7 @@ class Processes:
 
     async def dispatch(self, job: aio.Job) -> None:
         # Waits only if an idle child has died since the claim.
-        while not (idle := [each for each in self._children if not each.is_busy and not each.ended.is_set()]):
+        while not (idle := [each for each in self._children if not each.job and not each.ended.is_set()]):
             await self._changed.wait()
         await idle[0].run(job)
 
@@ -101,7 +101,7 @@ class _Child:
     """One child, which leads a process group so that the handler's subprocesses end with it."""
 
     def __init__(self) -> None:
-        self.is_busy = False
+        self.job: aio.Job | None = None
         # Fires when the child can take no more jobs.
         self.ended = Signal()
         self._reaped = Signal()
@@ -150,7 +150,7 @@ class _Child:
     async def run(self, job: aio.Job) -> None:
         """Runs one job. A cancellation only signals the handler, which may still succeed."""
         claim, state = job._claim, _claim_state(job._claim)
-        self.is_busy = True
+        self.job = job
         self._reply = reply = asyncio.get_running_loop().create_future()
         origin = [job.queue, job._origin.has_job_options]
         self._send({"type": "run", "job": job._message, "claim": state, "origin": origin})
@@ -165,10 +165,12 @@ class _Child:
                 self._kill()
             await uncancellable(self._reaped.wait())
             raise ChildFailed(f"the handler's process {self._describe_exit()}")
-        self.is_busy = False
+        self.job = None
         job._effects = reply.result()["effects"]
         if failure := reply.result().get("failure"):
             raise ChildFailed(**failure)
+        if (delay := reply.result().get("postpone")) is not None:
+            raise Postpone(delay)
 
     async def close(self) -> None:
         """Ends the child and its process group."""
@@ -195,6 +197,8 @@ class _Child:
             while message := await channel.receive(reader):
                 if message["type"] in ("ready", "done") and not self._reply.done():
                     self._reply.set_result(message)
+                elif message["type"] == "progress" and self.job:
+                    self.job._publish_progress(message["progress"])
         finally:
             self.ended._set()
 

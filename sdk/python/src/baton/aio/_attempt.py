@@ -12,7 +12,7 @@ from .._core.log import log
 from .._core.timing import Interrupted, Signal, now, uncancellable, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
-from ..errors import BatonError, Lost
+from ..errors import BatonError, Lost, Postpone
 from ..hooks import Operation, Outcome
 from . import _outcome
 from ._job import Job, Origin
@@ -97,7 +97,7 @@ class Attempt:
             return False
         log.info("%s is suspected of crashing its workers, and runs alone", self._name)
         try:
-            await self._worker._deliver("/v1/queue/start", self._identity(), {}, *until)
+            await self._worker._deliver("/v1/queue/start", self.job._identity(), {}, *until)
         except Interrupted:
             return False
         except Lost as error:
@@ -126,7 +126,10 @@ class Attempt:
             return Verdict("return", claim.error())
         verdict = Verdict("fail", asyncio.CancelledError()) if handler.cancelled() else handler.result()
         # The server fences an acknowledgement against the claim, but not against the holds that enclose the worker.
-        if worker._enclosure.loss() or (verdict.verb != "acknowledge" and claim.error()):
+        if worker._enclosure.loss():
+            return Verdict("return", claim.error())
+        # The end of the grace period does not cancel a postponement.
+        if verdict.verb != "acknowledge" and (claim.loss() if verdict.delay_ms else claim.error()):
             return Verdict("return", claim.error())
         return verdict
 
@@ -138,6 +141,8 @@ class Attempt:
         self.admitted._set()
         try:
             await self._worker._handler(self.job)
+        except Postpone as raised:
+            return _outcome.postponement(raised.delay, self._terms.has_job_options)
         except Exception as raised:
             return Verdict("fail", raised)
         finally:
@@ -210,9 +215,6 @@ class Attempt:
                 self.job._abandoned._set()
                 await uncancellable(wait_any(now() + _DETACH_TIMEOUT, handler))
 
-    def _identity(self) -> Json:
-        return {"queue": self._terms.queue, "id": self.job.id, "fencing_token": str(self.job.token)}
-
     async def _settle(self, verdict: Verdict) -> BatonError | None:
         """Reports the outcome to the application and the server. Returns the error if the server did not accept it."""
         worker, loss = self._worker, self._claim.loss()
@@ -224,8 +226,10 @@ class Attempt:
             worker._report(verdict.cause, logged=self.job._overdue.is_set())
         elif loss and not worker._enclosure.loss():
             self._report_loss(loss)
+        if verdict.delay_ms:
+            fields["delay_ms" if verdict.verb == "return" else "retry_ms"] = verdict.delay_ms
         try:
-            await worker._deliver(f"/v1/queue/{verdict.verb}", {**self._identity(), **fields}, request_id())
+            await worker._deliver(f"/v1/queue/{verdict.verb}", {**self.job._identity(), **fields}, request_id())
         except BatonError as error:
             if not isinstance(error, Lost):
                 worker._report(error)
@@ -233,13 +237,13 @@ class Attempt:
                 self._report_loss(loss or error)
             # A quota, a write guard or a full queue can refuse results and follow-ups. The job must not stay claimed.
             is_gone = isinstance(error, Lost) and not self.job._effects
-            if verdict.verb == "acknowledge" and wire.is_refusal(error) and not is_gone:
+            if verdict.is_success and wire.is_refusal(error) and not is_gone:
                 await self._fail_refused(error)
             return error
         return None
 
     async def _fail_refused(self, refusal: BatonError) -> None:
-        body = {**self._identity(), **_outcome.failure(refusal, self._max_attempts, with_stack_trace=False)}
+        body = {**self.job._identity(), **_outcome.failure(refusal, self._max_attempts, with_stack_trace=False)}
         try:
             await self._worker._deliver("/v1/queue/fail", body, request_id())
         except BatonError as error:
@@ -251,10 +255,10 @@ class Attempt:
 
     def _classify(self, verdict: Verdict, refusal: BatonError | None) -> tuple[Outcome, BaseException | None]:
         """Returns the result of a settled attempt for the hooks."""
-        if verdict.verb == "acknowledge" and not refusal:
-            return "ok", None
+        if verdict.is_success and not refusal:
+            return "postponed" if verdict.delay_ms else "ok", None
         if self._claim.loss():
             return "cancelled" if self._engine.closed.is_set() else "lost", self._claim.error()
-        if verdict.verb == "acknowledge":
+        if verdict.is_success:
             return "lost" if isinstance(refusal, Lost) else "error", refusal
         return "error" if verdict.verb == "fail" else "cancelled", verdict.cause

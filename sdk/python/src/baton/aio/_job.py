@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import json
+from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Protocol
 
 from .._core import wire
+from .._core.engine import Engine
 from .._core.session import Tenure
 from .._core.timing import Signal
 from .._core.wire import Json
 from ..errors import Invalid, Lost
 from ..records import Data, NewJob, Payload, PushMiddleware
 from . import _push
+from ._progress import ProgressWriter
 from ._push import PushOptions
 
 if TYPE_CHECKING:
@@ -50,7 +53,7 @@ class Claim(Protocol):
     def check(self) -> None: ...
 
 
-class BaseJob:
+class BaseJob(ABC):
     """A claimed job. Returning from the handler acknowledges the job, and raising an exception fails it."""
 
     def __init__(self, message: Json, claim: Claim, origin: Origin) -> None:
@@ -104,6 +107,18 @@ class BaseJob:
         name, data = wire.to_bytes("key", key).decode(), wire.encode("value", value)
         self._effects.setdefault("results", {})[name] = data
 
+    def report_progress(self, percent: float, message: str = "") -> None:
+        """Publishes the progress for `Queue.job`. Neither blocks nor fails.
+
+        The worker writes the latest value in the background, at most once a second. `percent` is clamped to 0-100.
+        """
+        if self._origin.has_job_options:
+            clamped = int(min(percent, 100)) if percent > 0 else 0
+            self._publish_progress({"percent": clamped, "message": wire.display_text(str(message))})
+
+    @abstractmethod
+    def _publish_progress(self, progress: Json) -> None: ...
+
     def set_output(self, value: Payload) -> None:
         """Sets the result that `Queue.wait` returns. It is encoded like a payload, and limited to 64 KiB."""
         data = _push.serialize("output", value)
@@ -148,8 +163,10 @@ class Job(BaseJob):
 
     _claim: Tenure
 
-    def __init__(self, message: Json, claim: Tenure, origin: Origin = _NO_ORIGIN) -> None:
+    def __init__(self, message: Json, claim: Tenure, origin: Origin = _NO_ORIGIN, engine: Engine | None = None) -> None:
         super().__init__(message, claim, origin)
+        self._engine = engine
+        self._progress: ProgressWriter | None = None
         # Fires at the time limit.
         self._overdue = Signal()
         # Fires when a stopping worker no longer waits for the handler.
@@ -159,3 +176,11 @@ class Job(BaseJob):
     def lost(self) -> Signal:
         """Fires when the handler should stop."""
         return self._claim.lost
+
+    def _identity(self) -> Json:
+        return {"queue": self._origin.queue, "id": self.id, "fencing_token": str(self.token)}
+
+    def _publish_progress(self, progress: Json) -> None:
+        if self._engine:
+            self._progress = self._progress or ProgressWriter(self._engine, self._claim, self._identity())
+            self._progress.report(progress)

@@ -10,7 +10,6 @@ from .._core import wire
 from .._core.wire import Json
 from ..errors import JobFailed
 
-_REASON_MAX = 1000
 # The server stores less. This limit only keeps the request small.
 _STACK_TRACE_MAX = 16_000
 
@@ -21,6 +20,13 @@ class Verdict:
 
     verb: Literal["acknowledge", "fail", "return"]
     cause: BaseException | None = None
+    delay_ms: int = 0
+    """For how long a `return` postpones the job, or a `fail` delays its retry. 0 unless the handler has postponed."""
+
+    @property
+    def is_success(self) -> bool:
+        """Whether this is an acknowledgement or a postponement."""
+        return self.verb == "acknowledge" or (self.verb == "return" and self.delay_ms > 0)
 
 
 class ChildFailed(JobFailed):
@@ -33,9 +39,17 @@ class ChildFailed(JobFailed):
         self.stack_trace = stack_trace
 
 
+def postponement(delay: float, has_job_options: bool) -> Verdict:
+    # A delay of 0 would be a plain return, after which the job keeps its position.
+    delay_ms = max(wire.millis("delay", delay), 1)
+    if has_job_options:
+        return Verdict("return", delay_ms=delay_ms)
+    return Verdict("fail", wire.no_job_options("Postpone"), delay_ms)
+
+
 def reason(raised: BaseException) -> str:
     text = str(raised) if isinstance(raised, JobFailed) else f"{type(raised).__name__}: {raised}"
-    return _as_utf8(text[:_REASON_MAX])
+    return wire.display_text(text)
 
 
 def stack_trace(raised: BaseException) -> str:
@@ -46,7 +60,7 @@ def stack_trace(raised: BaseException) -> str:
     text = "".join(traceback.format_exception(type(raised), raised, raised.__traceback__))
     if len(text) > _STACK_TRACE_MAX:
         text = f"{text[: _STACK_TRACE_MAX // 2]}\n...\n{text[-_STACK_TRACE_MAX // 2 :]}"
-    return _as_utf8(text)
+    return wire.display_text(text, len(text))
 
 
 def acknowledgement(effects: Json) -> Json:
@@ -64,7 +78,3 @@ def failure(raised: BaseException, attempts: int, *, with_stack_trace: bool) -> 
     elif isinstance(raised, JobFailed) and raised.retry_in is not None:
         fields["retry_ms"] = wire.millis("retry_in", raised.retry_in)
     return fields
-
-
-def _as_utf8(text: str) -> str:
-    return text.encode(errors="replace").decode()

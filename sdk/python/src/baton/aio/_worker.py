@@ -297,7 +297,7 @@ class Worker:
     def _start(self, session: Session, terms: Terms, message: Json) -> Attempt:
         claim = session.add_claim(terms.queue, message["id"], int(message["fencing_token"]))
         claim.depend_on(self._enclosure.tenures)
-        attempt = Attempt(self, terms, Job(message, claim, terms))
+        attempt = Attempt(self, terms, Job(message, claim, terms, self._engine()))
         task = self._attempts[attempt] = self._engine().spawn(attempt.run())
         task.add_done_callback(lambda _: self._free_slot(attempt))
         return attempt
