@@ -171,3 +171,27 @@ def test_refused_postponement_fails_the_job(proxy, jobs, name):
     with baton.Client(proxy.endpoint) as client, client.queue(name).worker(handlers.postpone, attempts=1):
         with pytest.raises(baton.JobDead, match="no room"):
             jobs.wait(jobs.push("x").id, PATIENCE)
+
+
+def test_jobs_are_listed_across_pages_and_by_error(jobs):
+    jobs.push_many(["raise", "refuse"])
+    with jobs.worker(handlers.obey, attempts=1):
+        eventually(lambda: jobs.stats().dead == 2)
+    [dead] = jobs.jobs("DEAD", error="MALFORMED")
+    assert (dead.data, [failure.error for failure in dead.failures]) == (b"refuse", ["malformed"])
+    pushed = jobs.push_many(["x"] * 150)
+    assert [job.id for job in jobs.jobs()] == [job.id for job in pushed]
+
+
+def test_info_shows_the_pause_state_and_the_policy(jobs):
+    jobs.set_policy(baton.QueuePolicy(rate_limit=5, rate_period=HOUR))
+    jobs.pause()
+    policy = baton.QueuePolicy(completed_retention=3600, rate_limit=5, rate_period=3600)
+    assert (jobs.info().paused, jobs.info().policy) == (True, policy)
+    jobs.resume()
+    assert not jobs.info().paused
+
+
+def test_purge_deletes_only_the_given_states(jobs):
+    jobs.push_many(["a", "b", baton.NewJob("later", delay=HOUR)])
+    assert (jobs.purge([]), jobs.purge(["DELAYED"]), jobs.purge()) == (0, 1, 2)

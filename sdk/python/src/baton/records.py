@@ -261,6 +261,16 @@ class QueuePolicy:
 
 
 @dataclass(frozen=True)
+class QueueInfo:
+    """A queue's settings and job counts. `oldest_age` is how long the oldest available job has waited."""
+
+    stats: QueueStats
+    policy: QueuePolicy
+    paused: bool
+    oldest_age: float | None
+
+
+@dataclass(frozen=True)
 class Participant:
     """A holder or waiter. `permits` is 0 except for a semaphore, and only a waiting candidate can have a `priority`."""
 
@@ -309,6 +319,8 @@ class Schedule:
     last_success: datetime | None
     failures: int
     problem: str
+    skips: int = 0
+    """Number of consecutive ticks that were skipped, up to the latest one."""
 
 
 @dataclass(frozen=True)

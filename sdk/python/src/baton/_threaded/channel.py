@@ -1,13 +1,13 @@
 """The messages between a worker and one of its child processes: JSON objects with a length prefix and a `type`.
 
-| Sender | Type       | Meaning                                                                                         |
-| ------ | ---------- | ----------------------------------------------------------------------------------------------- |
-| Parent | `setup`    | The pickled `handler` and push middleware, and the `imports` that unpickling them needs         |
-| Child  | `ready`    | The handler is loaded, unless there is an `error`                                               |
-| Parent | `run`      | A `job`, its `origin` and the state of its `claim`                                              |
-| Parent | `claim`    | A later state of the `claim`                                                                    |
-| Child  | `progress` | The `progress` of the running job                                                               |
-| Child  | `done`     | The job's `effects` for the acknowledgement, and a `failure` or `postpone` delay if it has one  |
+| Sender | Type       | Meaning                                                                                        |
+| ------ | ---------- | ---------------------------------------------------------------------------------------------- |
+| Parent | `setup`    | The pickled `handler` and push middleware, and the `imports` that unpickling them needs        |
+| Child  | `ready`    | The handler is loaded, unless there is an `error`                                              |
+| Parent | `run`      | A `job`, its `origin` and the state of its `claim`                                             |
+| Parent | `claim`    | A later state of the `claim`                                                                   |
+| Child  | `progress` | The `progress` of the running job                                                              |
+| Child  | `done`     | The job's `effects` for the acknowledgement, and a `failure` or `postpone` delay if it has one |
 
 Both sides read at all times, so either may send while a job runs.
 """

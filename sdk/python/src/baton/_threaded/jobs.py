@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from .. import aio
@@ -16,11 +16,13 @@ from ..records import (
     Duration,
     JobInfo,
     JobOutput,
+    JobState,
     Missed,
     NewJob,
     Overlap,
     Payload,
     Pushed,
+    QueueInfo,
     QueuePolicy,
     QueueStats,
     Schedule,
@@ -126,6 +128,15 @@ class Queue:
         """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
         return self._run(lambda: self._inner.job(job_id))
 
+    def jobs(self, state: JobState = "AVAILABLE", *, error: str = "") -> Iterator[JobInfo]:
+        """Yields the jobs in a state whose last error contains `error`, ignoring case. Not a snapshot."""
+        after = ""
+        while True:
+            page, after = self._run(functools.partial(self._inner._list_jobs, state, error, after))
+            yield from page
+            if not after:
+                return
+
     def wait(self, job_id: str, timeout: Duration | None = None) -> JobOutput | None:
         """Waits through retries and outages until a job is completed, and returns its output, if any.
 
@@ -136,6 +147,26 @@ class Queue:
     def stats(self) -> QueueStats:
         """Counts the jobs by state."""
         return self._run(self._inner.stats)
+
+    def info(self) -> QueueInfo:
+        """Returns the queue's policy, pause state and job counts."""
+        return self._run(self._inner.info)
+
+    def pause(self) -> None:
+        """Stops the delivery of jobs until `resume`. Pushes are still accepted, and running jobs can finish."""
+        self._run(self._inner.pause)
+
+    def resume(self) -> None:
+        """Resumes the delivery of jobs."""
+        self._run(self._inner.resume)
+
+    def purge(self, states: Iterable[JobState] | None = None) -> int:
+        """Deletes the jobs in the given states, by default all but the claimed ones. Returns how many were deleted.
+
+        Keeps the policy and the schedules. A call that fails may have deleted some jobs.
+        """
+        listed = None if states is None else wire.many("states", states)
+        return self._run(lambda: self._inner.purge(listed))
 
     def set_policy(self, policy: QueuePolicy, *, reset: bool = False) -> QueuePolicy:
         """Stores the specified settings and returns the whole policy. `reset` restores the others to their default."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Iterable, Sequence
+from typing import TYPE_CHECKING, get_args
 
 from .._core import wire
 from .._core.engine import EngineRef
 from .._core.timing import now
-from .._core.transport import ATTEMPT_TIMEOUT, Request
+from .._core.transport import ATTEMPT_TIMEOUT, Request, request_id
 from .._core.wire import Json
 from ..errors import BatonError, Busy, Invalid, JobDead, NotFound, Unavailable
 from ..records import (
@@ -19,11 +19,13 @@ from ..records import (
     Duration,
     JobInfo,
     JobOutput,
+    JobState,
     Missed,
     NewJob,
     Overlap,
     Payload,
     Pushed,
+    QueueInfo,
     QueuePolicy,
     QueueStats,
     Schedule,
@@ -99,6 +101,30 @@ class Queue:
         """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
         return await self._look_up(Request("/v1/queue/job", {"queue": self._name, "id": job_id}))
 
+    async def jobs(self, state: JobState = "AVAILABLE", *, error: str = "") -> AsyncIterator[JobInfo]:
+        """Yields the jobs in a state whose last error contains `error`, ignoring case. Not a snapshot."""
+        after = ""
+        while True:
+            page, after = await self._list_jobs(state, error, after)
+            for job in page:
+                yield job
+            if not after:
+                return
+
+    async def _list_jobs(self, state: JobState, error: str, after: str) -> tuple[list[JobInfo], str]:
+        """Returns one page and the cursor of the next."""
+        await self._require_state(state)
+        body = {"queue": self._name, "state": state, "after": after}
+        if error:
+            await self._engine().require_job_options("filtering jobs by error")
+            body["error"] = error
+        page = await self._engine().read("/v1/queue/jobs", body)
+        return [job_info(job) for job in page.get("jobs", ())], page.get("next", "")
+
+    async def _require_state(self, state: JobState) -> None:
+        if wire.choice("state", state, get_args(JobState)) == "COMPLETED":
+            await self._engine().require_job_options("the state COMPLETED")
+
     async def wait(self, job_id: str, timeout: Duration | None = None) -> JobOutput | None:
         """Waits through retries and outages until a job is completed, and returns its output, if any.
 
@@ -138,6 +164,37 @@ class Queue:
     async def stats(self) -> QueueStats:
         """Counts the jobs by state."""
         return _stats(await self._engine().read("/v1/queue/stats", {"queue": self._name}))
+
+    async def info(self) -> QueueInfo:
+        """Returns the queue's policy, pause state and job counts."""
+        info = await self._engine().read("/v1/queue/get", {"queue": self._name})
+        age = int(info["oldest_age_ms"]) / 1000 if "oldest_age_ms" in info else None
+        return QueueInfo(_stats(info.get("stats", {})), _policy(info), bool(info.get("paused")), age)
+
+    async def pause(self) -> None:
+        """Stops the delivery of jobs until `resume`. Pushes are still accepted, and running jobs can finish."""
+        await self._engine().write("/v1/queue/pause", {"queue": self._name})
+
+    async def resume(self) -> None:
+        """Resumes the delivery of jobs."""
+        await self._engine().write("/v1/queue/resume", {"queue": self._name})
+
+    async def purge(self, states: Iterable[JobState] | None = None) -> int:
+        """Deletes the jobs in the given states, by default all but the claimed ones. Returns how many were deleted.
+
+        Keeps the policy and the schedules. A call that fails may have deleted some jobs.
+        """
+        listed = [] if states is None else wire.many("states", states)
+        # To the server, an empty list means the default.
+        if states is not None and not listed:
+            return 0
+        for state in listed:
+            await self._require_state(state)
+        # The server responds only after it has deleted every batch.
+        engine, body = self._engine(), {"queue": self._name, "states": listed}
+        deadline = now() + _LONG_WAIT + engine.config.command_timeout
+        request = Request("/v1/queue/purge", body, request_id(), write=True, deadline=deadline, wait=_LONG_WAIT)
+        return int((await engine.send(request)).get("purged", 0))
 
     async def set_policy(self, policy: QueuePolicy, *, reset: bool = False) -> QueuePolicy:
         """Stores the specified settings and returns the whole policy. `reset` restores the others to their default."""
@@ -293,4 +350,5 @@ def _schedule(info: Json) -> Schedule:
         wire.timestamp(info, "last_success_ms"),
         info.get("failures", 0),
         info.get("problem", ""),
+        info.get("skips", 0),
     )
