@@ -13,7 +13,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from support import PATIENCE, eventually, refusal, reply
-from test_jobs import Inbox
+from test_jobs import Inbox, drained
 
 import baton
 from baton.opentelemetry import TraceJobs, inject
@@ -195,3 +195,34 @@ def test_info_shows_the_pause_state_and_the_policy(jobs):
 def test_purge_deletes_only_the_given_states(jobs):
     jobs.push_many(["a", "b", baton.NewJob("later", delay=HOUR)])
     assert (jobs.purge([]), jobs.purge(["DELAYED"]), jobs.purge()) == (0, 1, 2)
+
+
+@in_threads_and_processes
+def test_one_worker_routes_each_queue_to_its_handler(client, jobs, name, processes):
+    second = client.queue(f"{name}-next")
+    with client.worker({f"{name}-next": handlers.postpone, name: handlers.continue_in}, processes=processes):
+        assert jobs.wait(jobs.push(f"{name}-next").id, PATIENCE).json()["queue"] == name
+        eventually(lambda: second.stats().delayed)
+
+
+def test_worker_of_several_queues_sends_its_weights_and_caps_its_claims(proxy, client, name):
+    names = [f"{name}-a", f"{name}-b"]
+
+    async def work():
+        async with baton.aio.Client(proxy.endpoint) as client:
+            routes = dict.fromkeys(names, lambda job: asyncio.sleep(0))
+            async with client.worker(routes, weights={names[0]: 3}, concurrency=5):
+                await asyncio.to_thread(eventually, lambda: all(map(drained, queues)))
+
+    queues = [client.queue(each) for each in names]
+    for queue in queues:
+        queue.push_many(["x"] * 5)
+    asyncio.run(work())
+    assert [each["weight"] for each in proxy.seen("/v1/queue/select")[0].body["queues"]] == [3, 1]
+    assert max((poll.body["most"], poll.body["wait_ms"]) for poll in proxy.seen("/v1/queue/next")) == (2, 0)
+
+
+def test_several_queues_need_the_capability(proxy):
+    proxy.rules["/v1/capabilities"] = lambda request: reply({})
+    with baton.Client(proxy.endpoint) as client, pytest.raises(baton.Unsupported, match="several queues"):
+        client.work_queues({"a": print, "b": print})

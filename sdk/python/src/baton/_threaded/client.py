@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core.config import Options
+from ..aio._middleware import route
 from ..aio._shards import ShardConfig
+from ..aio._worker import WorkerOptions
 from ..errors import Closed
 from ..records import Capabilities, Health, SessionState
-from .jobs import Queue
+from .handler import Handler, Middleware, check_handler, compose
+from .jobs import Queue, Worker
 from .locks import Election, Lock, Once, ReadWriteLock, Semaphore
 from .recipes import Barrier, Counter, Group, Keys, Latch, RateLimiter, Service, View
 from .runner import Runner
@@ -132,6 +135,37 @@ class Client:
     def queue(self, name: str) -> Queue:
         """Returns a job queue."""
         return Queue(self._run, self._inner.queue(name))
+
+    def worker(
+        self,
+        handlers: Mapping[str, Handler],
+        *,
+        weights: Mapping[str, int] | None = None,
+        processes: bool = False,
+        middleware: Sequence[Middleware] = (),
+        **options: Unpack[WorkerOptions],
+    ) -> Worker:
+        """Like `Queue.worker`, for several queues with one concurrency budget. `handlers` has one entry per queue.
+
+        The queues that have jobs are served in proportion to their `weights`, which default to 1.
+        """
+        handler, queues = route(handlers, weights)
+        for each in handlers.values():
+            check_handler(each)
+        first = self._inner.queue(next(iter(queues)))
+        return Worker(self._run, first, compose(handler, middleware), options, processes, queues)
+
+    def work_queues(
+        self,
+        handlers: Mapping[str, Handler],
+        *,
+        weights: Mapping[str, int] | None = None,
+        processes: bool = False,
+        middleware: Sequence[Middleware] = (),
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        """Runs a `worker` until the client is closed. `KeyboardInterrupt` stops the worker gracefully."""
+        self.worker(handlers, weights=weights, processes=processes, middleware=middleware, **options)._work()
 
     def shards(self, name: str, **config: Unpack[ShardConfig]) -> ShardGroup:
         """Returns a shard group. Its workers create it with `config` if it does not exist; see `configure`."""

@@ -45,10 +45,13 @@ Middleware = Callable[[Job, Handler], object]
 """Wraps a handler: gets the job and the next handler, and decides the outcome like a handler."""
 
 
-def compose(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
-    """Validates a handler and applies its middleware."""
+def check_handler(handler: Handler) -> None:
     if not callable(handler) or inspect.iscoroutinefunction(handler):
         raise Invalid(f"invalid handler {handler!r}: expected a plain function; use baton.aio for coroutines")
+
+
+def compose(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
+    """Applies a handler's middleware."""
     # Middleware that drops a coroutine would acknowledge a job that has not run.
     return wrap(handler, middleware, lambda inner: functools.partial(_call_blocking, inner))
 

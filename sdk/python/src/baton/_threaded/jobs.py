@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from .. import aio
@@ -27,7 +27,7 @@ from ..records import (
     QueueStats,
     Schedule,
 )
-from .handler import Handler, HandlerThreads, Middleware, compose
+from .handler import Handler, HandlerThreads, Middleware, check_handler, compose
 from .processes import Processes
 from .runner import Runner, Signal
 
@@ -45,6 +45,7 @@ class Worker:
         handler: Handler,
         options: WorkerOptions,
         processes: bool = False,
+        weights: Mapping[str, int] | None = None,
     ) -> None:
         loop = run.loop
         if on_error := options.get("on_error"):
@@ -52,7 +53,7 @@ class Worker:
         self._run = run
         self._threads = threads = HandlerThreads(run, queue._engine, handler)
         pool = Processes(handler, queue._engine.push_middleware) if processes else None
-        self._inner = aio.Worker(queue._engine, queue._name, (pool or threads).dispatch, options, pool)
+        self._inner = aio.Worker(queue._engine, queue._name, (pool or threads).dispatch, options, pool, weights)
         if self._inner._stop_on_signals:
             self._inner._subscribe_to_signals(loop.post)
         threads.limit = self._inner._concurrency
@@ -235,6 +236,7 @@ class Queue:
         With `processes`, handlers run in child processes, which are killed at the time limit. The handler and all
         middleware must then be picklable, such as functions at the top level of a module.
         """
+        check_handler(handler)
         return Worker(self._run, self._inner, compose(handler, middleware), options, processes)
 
     def work(

@@ -104,7 +104,7 @@ class Attempt:
             self._claim.lose(error)
             return False
         except BatonError as error:
-            self._worker._report(error)
+            self._worker._report(error, queue=self._terms.queue)
             return False
         return True
 
@@ -223,7 +223,7 @@ class Attempt:
             fields = _outcome.acknowledgement(self.job._effects)
         elif verdict.verb == "fail" and verdict.cause:
             fields = _outcome.failure(verdict.cause, self._max_attempts, with_stack_trace=self._terms.has_job_options)
-            worker._report(verdict.cause, logged=self.job._overdue.is_set())
+            worker._report(verdict.cause, logged=self.job._overdue.is_set(), queue=self._terms.queue)
         elif loss and not worker._enclosure.loss():
             self._report_loss(loss)
         if verdict.delay_ms:
@@ -232,7 +232,7 @@ class Attempt:
             await worker._deliver(f"/v1/queue/{verdict.verb}", {**self.job._identity(), **fields}, request_id())
         except BatonError as error:
             if not isinstance(error, Lost):
-                worker._report(error)
+                worker._report(error, queue=self._terms.queue)
             elif verdict.verb == "acknowledge" or not loss:
                 self._report_loss(loss or error)
             # A quota, a write guard or a full queue can refuse results and follow-ups. The job must not stay claimed.

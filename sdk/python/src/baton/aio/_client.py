@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from .._core import wire
@@ -14,12 +14,14 @@ from ._caller import calling_task
 from ._election import Election, check_listener
 from ._keys import Keys
 from ._locks import Lock, ReadWriteLock, Semaphore
+from ._middleware import route, wrap
 from ._once import Once
 from ._primitives import Barrier, Counter, Latch, RateLimiter
 from ._queue import Queue
 from ._services import Group, Service
 from ._shards import ShardConfig, ShardGroup
 from ._view import View
+from ._worker import Handler, Middleware, Worker, WorkerOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -117,6 +119,32 @@ class Client:
     def queue(self, name: str) -> Queue:
         """Returns a job queue."""
         return Queue(self._engine, name)
+
+    def worker(
+        self,
+        handlers: Mapping[str, Handler],
+        *,
+        weights: Mapping[str, int] | None = None,
+        middleware: Sequence[Middleware] = (),
+        **options: Unpack[WorkerOptions],
+    ) -> Worker:
+        """Like `Queue.worker`, for several queues with one concurrency budget. `handlers` has one entry per queue.
+
+        The queues that have jobs are served in proportion to their `weights`, which default to 1.
+        """
+        handler, queues = route(handlers, weights)
+        return Worker(self._engine, next(iter(queues)), wrap(handler, middleware), options, weights=queues)
+
+    async def work_queues(
+        self,
+        handlers: Mapping[str, Handler],
+        *,
+        weights: Mapping[str, int] | None = None,
+        middleware: Sequence[Middleware] = (),
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        """Runs a `worker` until the client is closed. Cancelling the call stops the worker gracefully."""
+        await self.worker(handlers, weights=weights, middleware=middleware, **options)._work()
 
     def shards(self, name: str, **config: Unpack[ShardConfig]) -> ShardGroup:
         """Returns a shard group. Its workers create it with `config` if it does not exist; see `configure`."""

@@ -1,15 +1,16 @@
-"""The composition of a worker's handler. Each result is picklable if its parts are."""
+"""The composition of a worker's handler from routes and middleware. Each result is picklable if its parts are."""
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
 from .._core import wire
 from ..errors import Invalid
+from ._job import BaseJob
 
-J = TypeVar("J")
+J = TypeVar("J", bound=BaseJob)
 R = TypeVar("R")
 
 
@@ -30,3 +31,25 @@ def wrap(
 
 def _apply(outer: Callable[[J, Callable[[J], R]], R], inner: Callable[[J], R], job: J) -> R:
     return outer(job, inner)
+
+
+def route(
+    handlers: Mapping[str, Callable[[J], R]], weights: Mapping[str, int] | None
+) -> tuple[Callable[[J], R], dict[str, int]]:
+    """Returns a handler that passes each job to the handler of its queue, and the weight of every queue."""
+    if not isinstance(handlers, Mapping) or not handlers or not all(map(callable, handlers.values())):
+        raise Invalid(f"invalid handlers {handlers!r:.100}: expected a non-empty dict of handlers by queue name")
+    weights = weights or {}
+    if not isinstance(weights, Mapping):
+        raise Invalid(f"invalid weights {weights!r:.100}: expected a dict of integers by queue name")
+    for name in weights:
+        if name not in handlers:
+            raise Invalid(f"queue {name!r} has a weight but no handler")
+    every = {
+        wire.text("queue", name): wire.count(f"weight of queue {name!r}", weights.get(name, 1)) for name in handlers
+    }
+    return functools.partial(_dispatch, dict(handlers)), every
+
+
+def _dispatch(handlers: Mapping[str, Callable[[J], R]], job: J) -> R:
+    return handlers[job._origin.queue](job)

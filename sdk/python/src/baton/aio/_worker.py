@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable, Generator, Mapping
 from typing import Any, Protocol, TypedDict
 
 from .._core import stop_signals, wire
@@ -24,6 +24,8 @@ from ._outcome import ChildFailed
 
 _POLL_WAIT = 25
 _MAX_CLAIMS = 60
+# One claim of a worker with several queues fills at most this share of its slots, so that the weights hold.
+_CLAIM_SHARE = 0.25
 _DEFAULT_ATTEMPTS = 25
 _DEFAULT_GRACE = 30
 # Kubernetes kills a pod 30 s after SIGTERM.
@@ -80,7 +82,9 @@ class Worker:
         handler: Handler,
         options: WorkerOptions,
         pool: ProcessPool | None = None,
+        weights: Mapping[str, int] | None = None,
     ) -> None:
+        """`weights` has all queues, including `queue`, if the worker has several."""
         for name in options:
             if name == "processes":
                 raise TypeError("the worker option 'processes' needs the threaded API: use baton.Client")
@@ -90,8 +94,19 @@ class Worker:
         attempts, time_limit = options.get("attempts"), options.get("time_limit")
         self._engine = engine
         self._queue = queue
+        # Empty for a single queue, which needs no selection.
+        self._weights = (
+            [{"queue": name, "weight": weight} for name, weight in weights.items()]
+            if weights and len(weights) > 1
+            else []
+        )
+        self._name = f"queue {queue!r}" + (f" and {len(self._weights) - 1} more" if self._weights else "")
         self._handler = handler
         self._concurrency = wire.count("concurrency", options.get("concurrency", 1))
+        # The cap is the same for every queue, because the selection is already weighted.
+        self._max_claims = (
+            min(math.ceil(self._concurrency * _CLAIM_SHARE), _MAX_CLAIMS) if self._weights else _MAX_CLAIMS
+        )
         self._stop_on_signals = bool(options.get("stop_on_signals"))
         grace = options.get("grace", _SIGNAL_GRACE if self._stop_on_signals else _DEFAULT_GRACE)
         self._grace = wire.duration("grace", grace)
@@ -103,7 +118,7 @@ class Worker:
         self._abandons_handlers = Signal()
         if pool:
             self._abandons_handlers._set()
-        # None until the first poll has returned the queue's policy.
+        # The terms of the next poll. None until a poll or a selection has returned the queue's policy.
         self._terms: Terms | None = None
         self._attempts: dict[Attempt, asyncio.Task[None]] = {}
         self._started = False
@@ -221,18 +236,25 @@ class Worker:
 
     async def _claim_jobs(self) -> None:
         engine = self._engine()
-        failures = 0
+        failures = misses = 0
         while not self._stopping.is_set():
             if self._free_slots() <= 0:
                 await wait_any(math.inf, self._slot_freed, self._stopping)
                 continue
             try:
+                if self._weights and not await self._select():
+                    continue
                 session = await engine.session(now() + engine.config.command_timeout, self._stopping)
+                attempts = await self._poll(session)
                 # Claims nothing more while a job waits to start, or a suspect runs.
-                for attempt in await self._poll(session):
+                for attempt in attempts:
                     if not (passed := attempt.settled if attempt.isolated else attempt.admitted).is_set():
                         await wait_any(math.inf, passed, self._stopping)
                 failures = 0
+                # Other workers can win the race for a selected queue. A series of losses must not become a busy loop.
+                misses = misses + 1 if self._weights and not attempts else 0
+                if misses > 1:
+                    await wait_any(now() + backoff(min(misses - 2, 1)), self._stopping)
             except Interrupted:
                 pass
             except (Denied, Invalid, Unsupported, Closed) as error:
@@ -245,16 +267,27 @@ class Worker:
                 await wait_any(now() + backoff(failures), self._stopping)
                 failures += 1
 
+    async def _select(self) -> bool:
+        """Waits until one of the queues has a job, and aims the next poll at it. Returns False if none has in time."""
+        engine = self._engine()
+        await engine.require_job_options("a worker with several queues", self._stopping)
+        body = {"queues": self._weights, "wait_ms": _POLL_WAIT * 1000}
+        request = Request("/v1/queue/select", body, deadline=math.inf, until=(self._stopping,), wait=_POLL_WAIT)
+        response = await engine.send(request)
+        if queue := response.get("queue"):
+            self._terms = self._read_terms(queue, response)
+        return bool(queue)
+
     def _poll_body(self, session: Session) -> Json:
         engine, terms = self._engine(), self._terms
         # The first call claims nothing, because the other fields depend on its response.
-        most = engine.pacer.limit_claims(min(max(self._free_slots(), 0), _MAX_CLAIMS)) if terms else 0
+        most = engine.pacer.limit_claims(min(max(self._free_slots(), 0), self._max_claims)) if terms else 0
         body = {
-            "queue": self._queue,
+            "queue": terms.queue if terms else self._queue,
             "session": session.id,
             "client_renews": True,
             "most": most,
-            "wait_ms": _POLL_WAIT * 1000 if most else 0,
+            "wait_ms": _POLL_WAIT * 1000 if most and not self._weights else 0,
             "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
             "value": engine.config.label or default_label(),
         }
@@ -263,10 +296,10 @@ class Worker:
             body.update(enforce_time_limit=True, time_limit_ms=time_limit, isolate=True)
         return body
 
-    def _read_terms(self, response: Json) -> Terms:
+    def _read_terms(self, queue: str, response: Json) -> Terms:
         policy = response.get("policy", {})
         return Terms(
-            self._queue,
+            queue,
             bool(response.get("has_job_options")),
             self._engine.push_middleware,
             self._max_attempts or (0 if policy.get("attempts") else _DEFAULT_ATTEMPTS),
@@ -291,7 +324,7 @@ class Worker:
         finally:
             session.polls.remove(polled)
             polled._set()
-        self._terms = terms = self._read_terms(response)
+        self._terms = terms = self._read_terms(body["queue"], response)
         return [self._start(session, terms, message) for message in response.get("jobs", ())]
 
     def _start(self, session: Session, terms: Terms, message: Json) -> Attempt:
@@ -314,7 +347,7 @@ class Worker:
                 body = {"queue": poll.body["queue"], "id": message["id"], "fencing_token": message["fencing_token"]}
                 await self._deliver("/v1/queue/return", body, request_id())
         except (BatonError, Interrupted) as error:
-            log.info("cannot abandon a poll of queue %r: %r", self._queue, error)
+            log.info("cannot abandon a poll of queue %r: %r", poll.body["queue"], error)
 
     async def _deliver(self, path: str, body: Json, headers: dict[str, str], *until: Signal) -> Json:
         """Retries a call until the server decides it, or until shortly after the grace period of a stop.
@@ -338,15 +371,16 @@ class Worker:
                 failures += 1
         raise Interrupted
 
-    def _report(self, error: BaseException, *, logged: bool = False) -> None:
+    def _report(self, error: BaseException, *, logged: bool = False, queue: str = "") -> None:
         """Calls `on_error`, or else logs a warning unless the caller has logged the error."""
+        name = f"queue {queue!r}" if queue else self._name
         if self._on_error:
             try:
                 self._on_error(error)
             except Exception:
                 log.exception("the on_error callback failed")
         elif isinstance(error, ChildFailed):
-            log.warning("worker of queue %r: %s", self._queue, f"{error}\n{error.stack_trace}".rstrip())
+            log.warning("worker of %s: %s", name, f"{error}\n{error.stack_trace}".rstrip())
         elif not logged:
             trace = None if isinstance(error, (BatonError, JobFailed)) else error
-            log.warning("worker of queue %r: %s: %s", self._queue, type(error).__name__, error, exc_info=trace)
+            log.warning("worker of %s: %s: %s", name, type(error).__name__, error, exc_info=trace)
