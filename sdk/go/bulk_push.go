@@ -7,6 +7,8 @@ import (
 )
 
 const (
+	// batchBytesMax is the JSON size of the largest batch that is not split. Decoded, it fits the server's default request limit.
+	batchBytesMax = 2 << 20
 	// partBytesMax is below the default request limits of the server (1.5 MiB) and of nginx (1 MiB).
 	partBytesMax = 1_000_000
 	partJobsMax  = 10_000
@@ -35,11 +37,13 @@ func (e *PartlyPushedError) Error() string {
 // Unwrap returns the error of the part that failed.
 func (e *PartlyPushedError) Unwrap() error { return e.cause }
 
-// PushMany enqueues any number of jobs in order. It sends them in parts of at most 10,000 jobs and 1 MB of JSON, which is about
-// 750 kB of payloads. A part enqueues nothing if one of its jobs is invalid or the queue is too full. If a part other than the
-// first fails, PushMany returns the results so far and a [*PartlyPushedError].
+// PushMany enqueues any number of jobs in order. A batch of up to 2 MiB of JSON, which is about 1.5 MiB of payloads, is one
+// request. A larger batch is sent in parts of at most 10,000 jobs and 1 MB of JSON. A request enqueues nothing if one of its jobs
+// is invalid or the queue is too full. If a part other than the first fails, PushMany returns the results so far and a
+// [*PartlyPushedError].
 func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
 	rest := make([]json.RawMessage, len(jobs))
+	size := 0
 	for i, job := range jobs {
 		body, err := q.prepare(ctx, job)
 		if err == nil {
@@ -48,10 +52,14 @@ func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
 		if err != nil {
 			return nil, err
 		}
+		size += len(rest[i]) + len(",")
 	}
 	var pushed []Pushed
 	for {
-		part := firstPart(rest)
+		part := rest
+		if size > batchBytesMax {
+			part = firstPart(rest)
+		}
 		var response struct{ Jobs []Pushed }
 		if err := q.c.t.write(ctx, "/v1/queue/push-all", object{"queue": q.name, "jobs": part}, &response); err != nil {
 			if len(pushed) == 0 {

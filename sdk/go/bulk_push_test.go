@@ -14,7 +14,7 @@ import (
 
 func TestBulkPush(t *testing.T) {
 	run := queueTests(t)
-	// Two of these jobs fit into a part.
+	// Four of these jobs fit into an unsplit batch, and two into a part.
 	jobs := slices.Repeat([]baton.NewJob{{Payload: strings.Repeat("x", 350_000)}}, 5)
 	partial := func(t *testing.T, err error) (e *baton.PartlyPushedError) {
 		equal(t, errors.As(err, &e), true)
@@ -29,6 +29,11 @@ func TestBulkPush(t *testing.T) {
 		}
 		equal(t, len(pushed), len(jobs))
 		equal(t, listed, pushed)
+	})
+	run("a batch of up to 2 MiB is refused as a whole", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 3}))(t)
+		is(t, errorOf(q.PushMany(ctx, jobs[:4])), baton.ErrQueueFull)
+		equal(t, len(must(q.PushMany(ctx, jobs[:3]))(t)), 3)
 	})
 	run("a refused part reports the pushed jobs", func(ctx context.Context, t *testing.T, q queueFixture) {
 		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 3}))(t)
