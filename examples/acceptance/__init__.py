@@ -1,1 +1,1 @@
-"""Runs two replicas of each example through a member restart, an outage and a rolling deployment."""
+"""Runs the examples through faults: the services in `__main__`, and the order pipeline in `orders`."""

@@ -2,16 +2,14 @@
 
 import asyncio
 import contextlib
-import secrets
 import sys
 from collections.abc import Awaitable
 from pathlib import Path
 
-from runner.cluster import Binaries, Cluster, ClusterOptions
-from runner.system import execute
-from runner.tls import Certificates
+from runner.cluster import Cluster
 from runner.waiting import Failure, now
 
+from .cluster import add_user, secure_cluster
 from .service import Service
 
 #: Longer than the default TTL, so every session is lost.
@@ -26,24 +24,6 @@ def commands(builds: Path) -> dict[str, list[str | Path]]:
         "node": ["node", builds / "node/dist/server.js"],
         "go": [builds / "go/example"],
     }
-
-
-async def add_user(cluster: Cluster, name: str) -> dict[str, str]:
-    """Creates a user that may use only one service's lock and election, and returns the service's variables."""
-    root = cluster.api.credentials
-    assert root
-    settings = {"BATONCTL_USER": root["name"], "BATONCTL_PASSWORD": root["password"], "BATONCTL_COMMAND_TIMEOUT": "60s"}
-    settings = cluster.client_settings(cluster.ports, "BATONCTL") | settings
-    password = secrets.token_hex(8)
-    for arguments in (
-        f"role add {name}",
-        f"role grant-recipe {name} lock {name}.export",
-        f"role grant-recipe {name} election {name}.cleanup",
-        f"user add {name}:{password}",
-        f"user grant-role {name} {name}",
-    ):
-        await execute([cluster.binaries.batonctl, *arguments.split()], cluster.directory / "setup.log", settings)
-    return cluster.client_settings(cluster.ports, "BATON") | {"BATON_USER": name, "BATON_PASSWORD": password}
 
 
 async def outage(cluster: Cluster) -> None:
@@ -61,12 +41,10 @@ async def run(batond: Path, builds: Path, logs: Path) -> None:
         await asyncio.gather(*steps)
         await asyncio.gather(*(service.works() for service in services))
 
-    certificates = Certificates(logs / "tls")
-    await certificates.create()
-    cluster = Cluster(logs / "cluster", Binaries(batond, batond.with_name("batonctl")), certificates, ClusterOptions())
-    async with contextlib.aclosing(cluster), contextlib.AsyncExitStack() as cleanup:
-        await cluster.start()
-        users = {name: await add_user(cluster, name) for name in commands(builds)}
+    async with secure_cluster(batond, logs) as cluster, contextlib.AsyncExitStack() as cleanup:
+        users = {
+            name: await add_user(cluster, name, [f"lock {name}.export", f"election {name}.cleanup"]) for name in commands(builds)
+        }
         for name, command in commands(builds).items():
             services.append(cleanup.enter_context(contextlib.closing(Service(name, command, logs, users[name]))))
         await survive("start")
