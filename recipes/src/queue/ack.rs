@@ -7,7 +7,8 @@ use baton_client::pb::request_op::Request;
 use baton_client::pb::{PutRequest, RequestOp};
 use baton_client::{Op, v1};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Disposition, Finish};
+use baton_recipes_core::job_queue::{Dir, Disposition, Finish};
+use baton_recipes_core::txn::delete;
 
 use super::capability::unsupported;
 use super::finish::Finished;
@@ -238,12 +239,17 @@ impl Queue {
     ) -> Result<Acked, Error> {
         let (mut acked, mut acks) = (Acked::default(), Vec::with_capacity(batch.len()));
         for (job, results) in batch {
-            let claim = &job.borrow().claim;
+            let job: &Job = job.borrow();
+            let (claim, mut results) = (&job.claim, results.clone());
             if !claim.effects.lock().is_empty() {
-                return Err(cannot_commit_effects(results));
+                return Err(cannot_commit_effects(&results));
+            }
+            // The server cleans up a leftover run only at its deadline, which these may lack.
+            if claim.has_job_options && (claim.is_isolated || job.progress.get().is_some()) {
+                results.push(delete(&self.inner.keys.key(Dir::Run, job.id().as_str())));
             }
             let held = claim.held().await?;
-            acks.push(Finish::new(held, Disposition::Ack, results.clone()));
+            acks.push(Finish::new(held, Disposition::Ack, results));
         }
         while !acks.is_empty() {
             match self.inner.finish(&mut acks).await? {

@@ -95,12 +95,11 @@ async fn run(
             }
         }
     };
-    match (reason, claim.time_limit()) {
-        (LossReason::TimeLimit, Some(limit)) => {
+    match (reason, timer) {
+        (LossReason::TimeLimit, Some(timer)) => {
             let _cleanup = claim.queue.inner.session().cleanup();
             notify.send_replace(Some(reason));
-            let reason = format!("not done within {limit:?}, and no heartbeat");
-            Box::pin(claim.give_up(Some(&reason))).await;
+            Box::pin(claim.give_up(Some(&timer.reason()))).await;
         }
         // Without a visibility timeout, a `Lost` that outlives its job follows the session.
         (LossReason::Released, None) => {

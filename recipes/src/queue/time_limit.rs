@@ -33,12 +33,17 @@ struct Deadlines {
     granted: Instant,
     /// The deadline of the last heartbeat since then.
     renewed: Option<Instant>,
+    /// Whether an operator has set `granted`.
+    is_overridden: bool,
 }
 
 impl Deadlines {
     fn new(granted: Instant) -> Self {
-        let renewed = None;
-        Self { granted, renewed }
+        Self {
+            granted,
+            renewed: None,
+            is_overridden: false,
+        }
     }
 
     fn end(self) -> Instant {
@@ -67,6 +72,14 @@ impl Timer {
             }
             is_in_time
         })
+    }
+
+    /// Returns the reason with which an expired attempt fails.
+    pub(super) fn reason(&self) -> String {
+        match self.deadlines.borrow().is_overridden {
+            true => "not done within the time limit that an operator has set".to_owned(),
+            false => format!("not done within {:?}, and no heartbeat", self.limit),
+        }
     }
 
     pub(super) async fn changed(&self) {
@@ -111,7 +124,8 @@ impl Timer {
                     let is_new = |read: &Instant| *read > enforced + TOLERANCE || *read + TOLERANCE < enforced;
                     if let Some(read) = read_deadline(claim).await.filter(is_new) {
                         enforced = read;
-                        self.deadlines.send_replace(Deadlines::new(read));
+                        let deadlines = Deadlines { is_overridden: true, ..Deadlines::new(read) };
+                        self.deadlines.send_replace(deadlines);
                     }
                 }
                 () = is_needed => {

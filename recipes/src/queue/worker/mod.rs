@@ -186,8 +186,8 @@ impl Worker {
     /// others. It waits for that until the cluster responds, or until the grace period of a shutdown ends.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the concurrency or a weight is 0, or a queue is repeated or has another session. Otherwise
-    /// the same as [`Queue::pop`], after a shutdown.
+    /// [`Error::Invalid`] if the concurrency or a weight is 0, or a queue is repeated or has another session. Otherwise the
+    /// same as [`Queue::pop`], after a shutdown.
     pub async fn run<H, F, T, E>(
         self,
         handler: H,
