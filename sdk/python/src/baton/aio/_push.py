@@ -89,7 +89,9 @@ def content(payload: Payload, priority: int | None) -> Json:
 def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) -> Json:
     """Returns the message NewJob. Omits the options that have their default, which then need no capability."""
     body = content(job.payload, job.priority)
-    body.update(delay_ms=wire.duration_millis("delay", job.delay), group=job.group, key=job.key)
+    body["group"], body["key"] = job.group, job.key
+    if job.delay != 0:
+        body["delay_ms"] = wire.duration_millis("delay", job.delay)
     if job.attempts:
         body["attempts"] = wire.count("attempts", job.attempts)
     if job.time_limit:
