@@ -49,6 +49,7 @@ from .errors import (
 from .hooks import Hook, Operation, Outcome
 from .records import (
     Capabilities,
+    Content,
     DeadJob,
     Duration,
     Health,
@@ -88,6 +89,7 @@ __all__ = [
     "ClusterReset",
     "Compacted",
     "Conflict",
+    "Content",
     "Counter",
     "DeadJob",
     "Deadlock",

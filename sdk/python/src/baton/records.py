@@ -20,8 +20,11 @@ class _Dataclass(Protocol):
     __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
 
 
-Payload = Union[str, bytes, dict[str, Any], list[Any], int, float, _Dataclass, UUID, date, Decimal]
-"""The content or the output of a job. Anything but text and bytes is encoded as JSON."""
+Payload = Union[str, bytes, dict[str, Any], list[Any]]
+"""Text, bytes, or a JSON object or array."""
+
+Content = Union[Payload, int, float, _Dataclass, UUID, date, Decimal]
+"""The payload or the output of a job. Anything but text and bytes is encoded as JSON."""
 
 Duration = Union[float, timedelta]
 """A duration of the queue API. A number is in seconds."""
@@ -105,7 +108,7 @@ class Instance:
 class NewJob:
     """A job for `Queue.push_many`. See `PushOptions` for the fields."""
 
-    payload: Payload
+    payload: Content
     priority: int | None = None
     delay: Duration = 0
     group: str = ""

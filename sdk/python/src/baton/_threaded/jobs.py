@@ -12,6 +12,7 @@ from .._core import stop_signals, wire
 from ..aio._push import PushOptions
 from ..aio._worker import WorkerOptions
 from ..records import (
+    Content,
     DeadJob,
     Duration,
     JobInfo,
@@ -20,7 +21,6 @@ from ..records import (
     Missed,
     NewJob,
     Overlap,
-    Payload,
     Pushed,
     QueueInfo,
     QueuePolicy,
@@ -111,12 +111,12 @@ class Queue:
         self._run = run
         self._inner = inner
 
-    def push(self, payload: Payload, **options: Unpack[PushOptions]) -> Pushed:
+    def push(self, payload: Content, **options: Unpack[PushOptions]) -> Pushed:
         """Enqueues a job. See `PushOptions` for the options."""
         job = self._inner._encode(NewJob(payload, **options))
         return self._run(lambda: self._inner._push(job))
 
-    def push_many(self, jobs: Iterable[NewJob | Payload]) -> list[Pushed]:
+    def push_many(self, jobs: Iterable[NewJob | Content]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
 
         A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
@@ -190,7 +190,7 @@ class Queue:
         self,
         name: str,
         cron: str,
-        payload: Payload = "",
+        payload: Content = "",
         *,
         time_zone: str = "",
         priority: int | None = None,

@@ -14,7 +14,7 @@ from .._core.session import Tenure
 from .._core.timing import Signal
 from .._core.wire import Json
 from ..errors import Invalid, Lost
-from ..records import Data, NewJob, Payload, PushMiddleware
+from ..records import Content, Data, NewJob, PushMiddleware
 from . import _push
 from ._progress import ProgressWriter
 from ._push import PushOptions
@@ -119,7 +119,7 @@ class BaseJob(ABC):
     @abstractmethod
     def _publish_progress(self, progress: Json) -> None: ...
 
-    def set_output(self, value: Payload) -> None:
+    def set_output(self, value: Content) -> None:
         """Sets the result that `Queue.wait` returns. It is encoded like a payload, and limited to 64 KiB."""
         data = _push.serialize("output", value)
         if len(data) > _OUTPUT_BYTES:
@@ -131,7 +131,7 @@ class BaseJob(ABC):
         if self._origin.has_job_options:
             self._effects["output"] = {"data": wire.encode("output", data)}
 
-    def then_push(self, queue: str, payload: Payload, **options: Unpack[PushOptions]) -> None:
+    def then_push(self, queue: str, payload: Content, **options: Unpack[PushOptions]) -> None:
         """Adds a follow-up: a job that is pushed atomically with the acknowledgement of this one. Does no IO.
 
         An empty `queue` means the job's own. Raises `Invalid` beyond 1000 follow-ups or 1 MiB in total. If the server

@@ -15,7 +15,7 @@ from uuid import UUID
 from .._core import wire
 from .._core.wire import Json
 from ..errors import Invalid
-from ..records import Duration, NewJob, OnDuplicate, Payload, PushMiddleware
+from ..records import Content, Duration, NewJob, OnDuplicate, PushMiddleware
 
 # The fields of a job that need the capability `job-options`, and the option that sets each.
 GATED_OPTIONS = {
@@ -71,7 +71,7 @@ def _to_json(value: object) -> object:
 _ENCODER = json.JSONEncoder(allow_nan=False, default=_to_json)
 
 
-def serialize(name: str, value: Payload) -> bytes:
+def serialize(name: str, value: Content) -> bytes:
     """Returns the bytes of a payload or an output."""
     if not isinstance(value, (str, bytes)):
         try:
@@ -81,7 +81,7 @@ def serialize(name: str, value: Payload) -> bytes:
     return wire.to_bytes(name, value)
 
 
-def content(payload: Payload, priority: int | None) -> Json:
+def content(payload: Content, priority: int | None) -> Json:
     body: Json = {"data": base64.b64encode(serialize("payload", payload)).decode()}
     return body if priority is None else {**body, "priority": priority}
 

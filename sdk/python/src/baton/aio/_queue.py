@@ -15,6 +15,7 @@ from .._core.transport import ATTEMPT_TIMEOUT, Request, request_id
 from .._core.wire import Json
 from ..errors import BatonError, Busy, Invalid, JobDead, NotFound, Unavailable
 from ..records import (
+    Content,
     DeadJob,
     Duration,
     JobInfo,
@@ -23,7 +24,6 @@ from ..records import (
     Missed,
     NewJob,
     Overlap,
-    Payload,
     Pushed,
     QueueInfo,
     QueuePolicy,
@@ -57,18 +57,18 @@ class Queue:
         self._engine = engine
         self._name = name
 
-    async def push(self, payload: Payload, **options: Unpack[PushOptions]) -> Pushed:
+    async def push(self, payload: Content, **options: Unpack[PushOptions]) -> Pushed:
         """Enqueues a job. See `PushOptions` for the options."""
         return await self._push(self._encode(NewJob(payload, **options)))
 
-    async def push_many(self, jobs: Iterable[NewJob | Payload]) -> list[Pushed]:
+    async def push_many(self, jobs: Iterable[NewJob | Content]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
 
         A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
         """
         return await self._push_many(map(self._encode, wire.many("jobs", jobs)))
 
-    def _encode(self, job: NewJob | Payload) -> Json:
+    def _encode(self, job: NewJob | Content) -> Json:
         """Runs the push middleware, so it must be called in the application's thread and context."""
         job = job if isinstance(job, NewJob) else NewJob(job)
         return _push.encode_job(self._name, job, self._engine.push_middleware)
@@ -232,7 +232,7 @@ class Queue:
         self,
         name: str,
         cron: str,
-        payload: Payload = "",
+        payload: Content = "",
         *,
         time_zone: str = "",
         priority: int | None = None,
