@@ -7,6 +7,8 @@ import { encode } from "./wire.js";
 /** Below the default request limits of the server (1.5 MiB) and of nginx (1 MiB). */
 const PART_BYTES_MAX = 1_000_000;
 const PART_JOBS_MAX = 10_000;
+/** The largest request that a server reads by default. Splitting a smaller batch would cost it its atomicity. */
+const WHOLE_BYTES_MAX = 2 << 20;
 
 /** `pushMany` failed after it had pushed some of its jobs. `cause` is the error of the part that failed. */
 export class PartlyPushed extends BatonError {
@@ -43,17 +45,19 @@ export async function pushInParts(jobs: readonly object[], push: (part: object[]
 }
 
 /** A job above the size of a part gets a part of its own, and the server decides whether it is too large. */
-function* split(jobs: readonly object[]): Generator<object[], void> {
+function split(jobs: readonly object[]): object[][] {
+  const parts: object[][] = [];
   let part: object[] = [];
-  let bytes = 0;
+  let [bytes, total] = [0, 0];
   for (const job of jobs) {
     const size = Buffer.byteLength(encode(job)) + ",".length;
-    if (part.length === PART_JOBS_MAX || (part.length > 0 && bytes + size > PART_BYTES_MAX)) {
-      yield part;
+    if (parts.length === 0 || part.length === PART_JOBS_MAX || bytes + size > PART_BYTES_MAX) {
       [part, bytes] = [[], 0];
+      parts.push(part);
     }
     part.push(job);
     bytes += size;
+    total += size;
   }
-  if (part.length > 0) yield part;
+  return parts.length > 1 && total <= WHOLE_BYTES_MAX ? [[...jobs]] : parts;
 }

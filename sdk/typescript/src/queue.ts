@@ -115,7 +115,7 @@ export class Queue<T> {
   }
 
   /**
-   * Enqueues any number of jobs in order. Up to 10,000 jobs and 1 MB go into one request, which enqueues none if a job is invalid or
+   * Enqueues any number of jobs in order. Up to 2 MiB of JSON go into one request, which enqueues none if a job is invalid or
    * the queue is full. More are sent in parts, and the failure of a later part rejects with `PartlyPushed`.
    */
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {

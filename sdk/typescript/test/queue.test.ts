@@ -80,7 +80,7 @@ test("a bulk push above the request limit keeps its order", async (t) => {
 test("a bulk push that fails in a later part reports the jobs that it has pushed", async (t) => {
   const queue = await newQueue(t);
   await queue.setPolicy({ capacity: 3 });
-  const error = await queue.pushMany(Array(5).fill({ payload: "é".repeat(200_000) })).catch((error: unknown) => error);
+  const error = await queue.pushMany(Array(5).fill({ payload: "é".repeat(240_000) })).catch((error: unknown) => error);
   assert.ok(error instanceof PartlyPushed && error.cause instanceof QueueFull);
   assert.match(error.message, /^the first 2 of 5 jobs were pushed, and the rest were not: /);
   assert.equal(await queue.cancel(error.pushed.map(({ id }) => id)), 2);

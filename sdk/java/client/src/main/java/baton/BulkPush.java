@@ -10,6 +10,9 @@ final class BulkPush {
 
     private static final int MAX_PART_JOBS = 10_000;
 
+    /** The largest request that a server reads by default. Splitting a smaller batch would cost it its atomicity. */
+    private static final int MAX_WHOLE_BYTES = 2 << 20;
+
     private BulkPush() {}
 
     static List<JobQueue.Pushed> run(Transport transport, String queue, List<Json> jobs) {
@@ -35,6 +38,7 @@ final class BulkPush {
         List<List<Json>> parts = new ArrayList<>();
         List<Json> part = new ArrayList<>();
         long bytes = 0;
+        long total = 0;
         for (Json job : jobs) {
             int size = job.size() + ",".length();
             if (part.size() == MAX_PART_JOBS || !part.isEmpty() && bytes + size > MAX_PART_BYTES) {
@@ -44,8 +48,9 @@ final class BulkPush {
             }
             part.add(job);
             bytes += size;
+            total += size;
         }
         parts.add(part);
-        return parts;
+        return total > MAX_WHOLE_BYTES ? parts : List.of(jobs);
     }
 }
