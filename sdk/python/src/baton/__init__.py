@@ -76,7 +76,7 @@ from .records import (
     ScheduleRun,
     SessionState,
 )
-from .sharding import ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo, shard_of
+from .sharding import ShardFailure, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo, shard_of
 
 __all__ = [
     "Barrier",
@@ -152,6 +152,7 @@ __all__ = [
     "SessionState",
     "Shard",
     "ShardConfig",
+    "ShardFailure",
     "ShardGroup",
     "ShardGroupInfo",
     "ShardOwner",
