@@ -270,5 +270,6 @@ fn write_json(json: output::Value<'_>, info: &ScheduleInfo) {
         json.text("problem", &info.problem);
         json.number("last_success_ms", info.last_success_ms.into());
         json.number("failures", info.failures.into());
+        json.number("skips", info.skips.into());
     });
 }

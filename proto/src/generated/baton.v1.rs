@@ -1732,7 +1732,8 @@ pub struct ExtendJobResponse {
     /// Session that now holds the claim. If the claim has moved, `ExtendJobs` renews it.
     #[prost(int64, tag = "1")]
     pub session: i64,
-    /// Time in milliseconds during which the job is not redelivered, even if the member fails.
+    /// Time in milliseconds during which the job is not redelivered, even if the member fails. A claim that has not moved also ends
+    /// with its session.
     #[prost(uint32, tag = "2")]
     pub safe_ms: u32,
 }
@@ -2191,7 +2192,7 @@ pub struct WaitForJobRequest {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobInfo {
     /// The job. `attempt` is the number of attempts that have started. `fencing_token` is set only for a claimed job. A completed
-    /// job has no payload if that exceeded 64 KiB.
+    /// job has no payload if that exceeded 64 KiB, or 1 KiB after the first 256 jobs of one acknowledgement call.
     #[prost(message, optional, tag = "1")]
     pub job: ::core::option::Option<Job>,
     /// Current state.
@@ -3664,7 +3665,7 @@ pub struct ShardGroupInfo {
     /// The ownerships, in key order, if the request has `with_owners`.
     #[prost(message, repeated, tag = "4")]
     pub owners: ::prost::alloc::vec::Vec<ShardOwner>,
-    /// The recent failures that keep shards away from workers, ordered by worker.
+    /// The recent failures that keep shards away from workers, ordered by worker. At most 200.
     #[prost(message, repeated, tag = "5")]
     pub failures: ::prost::alloc::vec::Vec<ShardFailure>,
 }
@@ -3693,7 +3694,7 @@ pub struct ShardFailure {
     /// ID of the worker.
     #[prost(string, tag = "2")]
     pub worker: ::prost::alloc::string::String,
-    /// The `error` of the release, if any.
+    /// The `error` of the release, or else the server's description of the failure.
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
     /// Number of consecutive failures.
@@ -3905,7 +3906,7 @@ pub struct ReleaseShardsRequest {
     #[prost(message, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
     /// Reason that the worker gives up these shards, if its handler has failed, hangs or has returned early. The shards then move to
-    /// other workers if possible. Truncated to 1000 characters. Needs the capability `job-options`.
+    /// other workers if possible. Truncated to 1000 characters. Ignored without the capability `job-options`.
     #[prost(string, tag = "4")]
     pub error: ::prost::alloc::string::String,
 }
@@ -3973,8 +3974,9 @@ pub enum OnDuplicate {
     Skip = 0,
     /// If the existing job is claimed, pushes a job that starts after it has ended. Otherwise pushes nothing.
     RunAfter = 1,
-    /// Like `RUN_AFTER`, but an existing job that is not claimed gets the new payload, headers, limits and start time. It keeps its ID,
-    /// priority and group. A job in retry backoff, or one that was delayed by a push with `SKIP`, gets only the payload.
+    /// Like `RUN_AFTER`, but an existing job that is not claimed gets the new payload, headers, limits and start time, and its attempts
+    /// are reset. It keeps its ID, priority and group. It gets only the payload if it was last delayed without the capability
+    /// `job-options` or by a plain transaction, or if it is blocked in another group than that of the push.
     Replace = 2,
 }
 impl OnDuplicate {
@@ -5184,9 +5186,9 @@ pub mod baton_client {
             self.inner.unary(req, path, codec).await
         }
         /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim keeps its fencing token.
-        /// It moves to a session of its own, unless its session is from `OpenSession` or its `time_limit_ms` is enforced. Safe to retry
-        /// without a request ID. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. To keep all of a
-        /// session's claims, use `ExtendJobs`.
+        /// It moves to a session of its own, unless its session is from `OpenSession` or it was made with `enforce_time_limit`: then the
+        /// timeout becomes its enforced time limit. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
+        /// claimed with this fencing token. To keep all of a session's claims, use `ExtendJobs`.
         ///
         /// POST /v1/queue/extend-job
         pub async fn extend_job(
@@ -5680,8 +5682,8 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "WaitForJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
-        /// Each job is cancelled atomically, and the response reports the outcome of each.
+        /// Deletes jobs in any state but `COMPLETED`. The worker of a claimed job loses its claim, so its acknowledgement fails and writes
+        /// no results. Each job is cancelled atomically, and the response reports the outcome of each.
         ///
         /// POST /v1/queue/cancel
         pub async fn cancel_jobs(
@@ -7202,9 +7204,9 @@ pub mod baton_server {
             tonic::Status,
         >;
         /// Gives one claimed job a new visibility timeout, without affecting the worker's other jobs. The claim keeps its fencing token.
-        /// It moves to a session of its own, unless its session is from `OpenSession` or its `time_limit_ms` is enforced. Safe to retry
-        /// without a request ID. Fails with `FAILED_PRECONDITION` if the job is not claimed with this fencing token. To keep all of a
-        /// session's claims, use `ExtendJobs`.
+        /// It moves to a session of its own, unless its session is from `OpenSession` or it was made with `enforce_time_limit`: then the
+        /// timeout becomes its enforced time limit. Safe to retry without a request ID. Fails with `FAILED_PRECONDITION` if the job is not
+        /// claimed with this fencing token. To keep all of a session's claims, use `ExtendJobs`.
         ///
         /// POST /v1/queue/extend-job
         async fn extend_job(
@@ -7400,8 +7402,8 @@ pub mod baton_server {
             &self,
             request: tonic::Request<super::WaitForJobRequest>,
         ) -> std::result::Result<tonic::Response<super::JobInfo>, tonic::Status>;
-        /// Deletes jobs in any state. The worker of a claimed job loses its claim, so its acknowledgement fails and writes no results.
-        /// Each job is cancelled atomically, and the response reports the outcome of each.
+        /// Deletes jobs in any state but `COMPLETED`. The worker of a claimed job loses its claim, so its acknowledgement fails and writes
+        /// no results. Each job is cancelled atomically, and the response reports the outcome of each.
         ///
         /// POST /v1/queue/cancel
         async fn cancel_jobs(

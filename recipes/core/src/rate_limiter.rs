@@ -12,8 +12,7 @@
 
 use std::time::Duration;
 
-use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use baton_proto::etcdserverpb::{Compare, TxnRequest};
+use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
@@ -203,13 +202,7 @@ impl Reservation {
     ///
     /// The transaction must not be retried, because another client may have reserved the same time slot by then.
     pub fn refund(&self, key: &Bytes) -> TxnRequest {
-        let is_latest = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Value.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::Value(encode(self.after))),
-            ..Compare::default()
-        };
+        let is_latest = txn::if_value(key, encode(self.after));
         txn::when(vec![is_latest], vec![txn::put(key, encode(self.before), 0)])
     }
 }

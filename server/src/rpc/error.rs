@@ -124,6 +124,8 @@ pub enum RpcError {
     /// This member is unhealthy, and did not start the call.
     RefusedOutOfService,
     QueueFull,
+    /// The queue with this name has no room for the follow-ups of an acknowledgement.
+    FollowUpQueueFull(Arc<str>),
     /// A later part of a PushJobs call failed, with this code and description.
     PartlyPushed(Code, Arc<str>),
     QueueStepsUnsupported,
@@ -510,6 +512,7 @@ impl RpcError {
                 ResourceExhausted,
                 "baton: the queue has no room: the push would exceed the capacity set in the queue's policy or in the request",
             ),
+            Self::FollowUpQueueFull(_) => (ResourceExhausted, "baton: the queue has no room"),
             Self::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
             Self::NotForLearner => (
                 FailedPrecondition,
@@ -774,7 +777,7 @@ impl RpcError {
             Self::NoSpace | Self::QuotaExceeded(_) | Self::ReclaimNeedsSpace => {
                 Reason::QuotaExceeded
             }
-            Self::QueueFull => Reason::QueueFull,
+            Self::QueueFull | Self::FollowUpQueueFull(_) => Reason::QueueFull,
             Self::RangeStreamSorted
             | Self::RangeStreamFiltered
             | Self::UnknownMethod
@@ -831,6 +834,10 @@ impl From<RpcError> for Status {
             RpcError::ShardGroupNotFound(name) => Self::new(
                 code,
                 format!("{text}: {name:?} does not exist; create it with a shard count or names"),
+            ),
+            RpcError::FollowUpQueueFull(queue) => Self::new(
+                code,
+                format!("{text}: the follow-ups would exceed the capacity of queue {queue:?}"),
             ),
             RpcError::ShardNotFound(name) => {
                 Self::new(code, format!("{text}: the group has no shard {name:?}"))
@@ -953,7 +960,7 @@ impl From<ApplyError> for RpcError {
             ApplyError::NotHeld(why) => Self::NotHeld(why),
             ApplyError::GuardLocksOut => Self::GuardLocksOut,
             ApplyError::GuardNotFound => Self::GuardNotFound,
-            ApplyError::QueueFull => Self::QueueFull,
+            ApplyError::QueueFull(queue) => Self::FollowUpQueueFull(queue),
             ApplyError::QuotaExceeded(why) => Self::QuotaExceeded(why),
             ApplyError::QuotaNotFound => Self::QuotaNotFound,
             ApplyError::TooManyQuotas => Self::TooManyQuotas,

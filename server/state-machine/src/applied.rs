@@ -124,8 +124,8 @@ pub enum ApplyError {
     GuardNotFound,
     #[error("quota exceeded: {0}")]
     QuotaExceeded(Arc<QuotaExceeded>),
-    #[error("the queue of a follow-up is full")]
-    QueueFull,
+    #[error("queue {0:?} has no room for the follow-ups")]
+    QueueFull(Arc<str>),
     #[error("quota not found")]
     QuotaNotFound,
     #[error("too many quotas")]

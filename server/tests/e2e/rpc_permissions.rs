@@ -500,6 +500,26 @@ fn rows() -> Vec<Row> {
             Root,
             r#"{"queue": "q", "id": "01000/a"}"#,
         ),
+        json(
+            "/baton.v1.Baton/StartJob",
+            Root,
+            r#"{"queue": "q", "id": "01000/a", "fencing_token": 1}"#,
+        ),
+        json(
+            "/baton.v1.Baton/ReportProgress",
+            Root,
+            r#"{"queue": "q", "id": "01000/a", "fencing_token": 1}"#,
+        ),
+        json(
+            "/baton.v1.Baton/SelectQueue",
+            Root,
+            r#"{"queues": [{"queue": "q"}]}"#,
+        ),
+        json(
+            "/baton.v1.Baton/WaitForJob",
+            Root,
+            r#"{"queue": "q", "id": "01000/a"}"#,
+        ),
         json("/baton.v1.Baton/GetQueue", Root, r#"{"queue": "q"}"#),
         json("/baton.v1.Baton/ListJobs", Root, r#"{"queue": "q"}"#),
         json("/baton.v1.Baton/NextJobs", Root, r#"{"queue": "q"}"#),

@@ -76,7 +76,8 @@ macro_rules! from_message {
                     ..JobMetadata::default()
                 },
             };
-            job.validate().map(|()| job)
+            job.validate()?;
+            Ok(Self { due: job.due.filter(|due| *due > now), ..job })
         }
     };
 }
@@ -85,7 +86,7 @@ fn due(delay_ms: u64, start_ms: u64, now: u64) -> Result<Option<u64>, InvalidJob
     match (delay_ms, start_ms) {
         (0, 0) => Ok(None),
         (_, 0) => Ok(Some(now.saturating_add(delay_ms))),
-        (0, _) => Ok(Some(start_ms.max(now))),
+        (0, _) => Ok(Some(start_ms)),
         _ => Err(InvalidJob::Option(
             "a job cannot have both delay_ms and start_ms: omit one of the two".to_owned(),
         )),

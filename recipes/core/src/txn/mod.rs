@@ -39,6 +39,17 @@ pub fn if_modified_by(key: &Bytes, revision: i64) -> Compare {
     }
 }
 
+/// Condition that `key` exists and has this value.
+pub fn if_value(key: &Bytes, value: Bytes) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Value.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::Value(value)),
+        ..Compare::default()
+    }
+}
+
 /// Condition that `key` is attached to `lease`, which must not be 0.
 pub fn if_attached(key: &Bytes, lease: i64) -> Compare {
     Compare {

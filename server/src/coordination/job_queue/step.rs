@@ -1,6 +1,6 @@
 //! Proposing a queue step: the Raft log entry that pushes or finishes jobs, and then claims jobs.
 
-use baton_proto::log::{Caller, QueueStep, QueueStepResult};
+use baton_proto::log::{Caller, QueueFinish, QueueStep, QueueStepResult};
 use baton_recipes_core::job_queue::step::{needs_job_options, stored_bytes};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
@@ -88,6 +88,14 @@ impl Queue {
         note: impl Fn(Option<&QueueStepResult>) -> N,
     ) -> Result<QueueStepOutcome, RpcError> {
         step.has_job_options = has_job_options(coordinator);
+        // A member that has not applied a job's claim may not know of the upgrade either, and would drop the job's options.
+        let is_behind = |finish: &QueueFinish| {
+            finish.fencing_token > coordinator.core().state().read().revision()
+        };
+        if !step.has_job_options && step.finish.iter().any(is_behind) {
+            Box::pin(coordinator.core().read_barrier()).await?;
+            step.has_job_options = has_job_options(coordinator);
+        }
         if !step.has_job_options && needs_job_options(&step) {
             return Err(RpcError::MembersTooOld);
         }

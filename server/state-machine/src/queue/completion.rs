@@ -70,7 +70,7 @@ impl State {
                     0
                 };
                 if *added > freed && len(&view) + *added - freed > capacity {
-                    return Err(ApplyError::QueueFull);
+                    return Err(ApplyError::QueueFull(follow_up.queue.as_str().into()));
                 }
             }
             let push = planner.plan(&view).unwrap_or_default();

@@ -15,8 +15,8 @@ use crate::txn::{nested, response, when};
 /// Jobs per read.
 const PAGE_JOBS: usize = 480;
 
-/// Maximum jobs per transaction. Each has up to 13 conditions and operations, and Baton allows 1024 in all by default.
-const BATCH_JOBS: usize = 75;
+/// Maximum jobs per transaction. Each has up to 20 conditions and operations, and Baton allows 1024 in all by default.
+const BATCH_JOBS: usize = 50;
 
 /// A change of all jobs in some states. The executor runs each [`next`](Self::next) transaction and [records](Self::record) its
 /// response.

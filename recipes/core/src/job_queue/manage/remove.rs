@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::etcdserverpb::compare::CompareResult;
+use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
 use super::entry::Entry;
 use super::reader::{Read, Reader, read_each};
 use crate::job_queue::finish::Successor;
 use crate::job_queue::{Dir, Keys, discard};
-use crate::txn::{delete, put, when};
+use crate::txn::{delete, if_created, if_value, nested, put, when};
 
 /// Approximate maximum size of the keys and metadata that one transaction handles.
 const BATCH_BYTES: usize = 256 << 10;
@@ -16,12 +17,19 @@ const BATCH_BYTES: usize = 256 << 10;
 /// Takes up to `most` jobs for one transaction from the front of `entries`.
 ///
 /// Removing the head of a group writes its successor, so a head shares a transaction neither with blocked jobs nor with a job
-/// that was the head of the same group at another time.
+/// that was the head of the same group at another time. Two jobs with one deduplication key never share a transaction either.
 pub(super) fn take_batch(entries: &mut Vec<Entry>, most: usize) -> Vec<Entry> {
     let is_blocked = |entry: &Entry| entry.dir == Dir::Group;
     let (mut len, mut bytes, mut groups) = (0, 0, BTreeSet::new());
+    let mut dedup_keys = BTreeSet::new();
     for entry in entries.iter().take(most) {
-        let is_repeated = headed_group(entry).is_some_and(|group| !groups.insert(group));
+        let dedup_key = entry
+            .metadata
+            .key
+            .as_ref()
+            .filter(|_| entry.dir != Dir::Dead);
+        let is_repeated = headed_group(entry).is_some_and(|group| !groups.insert(group))
+            || dedup_key.is_some_and(|key| !dedup_keys.insert(key));
         if is_repeated || bytes > BATCH_BYTES || is_blocked(entry) != is_blocked(&entries[0]) {
             break;
         }
@@ -72,14 +80,33 @@ fn removal(keys: &Keys, entry: &Entry) -> TxnRequest {
     };
     let mut deleted = vec![entry.pair.key.clone(), keys.schedule_marker(id)];
     deleted.extend(dirs.iter().map(|dir| keys.key(*dir, id)));
-    deleted.extend(
-        entry
-            .metadata
-            .key
-            .iter()
-            .map(|key| keys.key(Dir::Dedup, key)),
-    );
-    when(entry.unchanged(), deleted.iter().map(delete).collect())
+    let mut ops: Vec<_> = deleted.iter().map(delete).collect();
+    ops.extend(free_dedup_key(keys, entry));
+    when(entry.unchanged(), ops)
+}
+
+/// Returns the operation that frees the job's deduplication key, unless a successor has it. A successor gives the key back to a
+/// predecessor that has not ended.
+fn free_dedup_key(keys: &Keys, entry: &Entry) -> Option<RequestOp> {
+    let key = keys.key(Dir::Dedup, entry.metadata.key.as_ref()?);
+    let free = match &entry.metadata.options.after {
+        Some(after) => nested(TxnRequest {
+            compare: vec![
+                Compare {
+                    result: CompareResult::Greater.into(),
+                    ..if_created(&keys.key(Dir::Body, &after.id), 0)
+                },
+                if_created(&keys.key(Dir::Dead, &after.id), 0),
+            ],
+            success: vec![put(&key, after.id.clone().into(), 0)],
+            failure: vec![delete(&key)],
+        }),
+        None => delete(&key),
+    };
+    Some(nested(when(
+        vec![if_value(&key, entry.id.clone().into())],
+        vec![free],
+    )))
 }
 
 /// Adds the removal of a group's head, given the group's two oldest members.

@@ -5,6 +5,7 @@
 //! A claim that then finds the predecessor alive delays the successor again.
 
 use baton_proto::etcdserverpb::RequestOp;
+use baton_proto::v1::OnDuplicate;
 use bytes::Bytes;
 
 use super::{Planner, View};
@@ -37,8 +38,20 @@ impl Planner<'_> {
         })
     }
 
-    pub(super) fn is_claimed(&self, view: &impl View, holder: &Holder) -> bool {
-        view.find(&self.keys.key(Dir::Claim, &holder.id)).is_some()
+    /// Whether a push in this mode adds a successor to `holder`.
+    pub(super) fn needs_successor(
+        &self,
+        view: &impl View,
+        holder: &Holder,
+        mode: OnDuplicate,
+    ) -> bool {
+        let exists = |dir| view.find(&self.keys.key(dir, &holder.id)).is_some();
+        match mode {
+            OnDuplicate::Skip => false,
+            // An abandoned job may be dead-lettered without running again.
+            OnDuplicate::RunAfter => exists(Dir::Claim) || exists(Dir::Attempt),
+            OnDuplicate::Replace => exists(Dir::Claim),
+        }
     }
 
     /// Returns the operation that gives a deduplication key to the job `id`, or renews the key's mod revision.
@@ -54,7 +67,7 @@ impl Planner<'_> {
             .then(|| self.step.now.saturating_add(RECHECK_MS).max(*due))
     }
 
-    /// Makes `job` the successor of the claimed `holder`. The caller pushes it without its key, which `holder` still has.
+    /// Makes `job` the successor of `holder`. The caller pushes it without its key, which `holder` still has.
     pub(super) fn succeed(&self, view: &impl View, job: &mut NewJob, holder: Holder) {
         job.metadata.options.after = Some(Predecessor {
             id: holder.id,

@@ -1,7 +1,6 @@
 //! Plans the end of claims: acknowledgements, failures, expired time limits and returns.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::queue_finish::Action;
@@ -111,9 +110,12 @@ impl Planner<'_> {
                 Disposition::Ack
             }
             (Action::Expire, Some(run)) => {
-                let limit = Duration::from_millis(run.time_limit_ms.into());
+                let limit = match run.time_limit_ms {
+                    millis if millis % 1000 == 0 => format!("{} s", millis / 1000),
+                    millis => format!("{millis} ms"),
+                };
                 let failure = QueueFinish {
-                    reason: format!("exceeded its time limit of {limit:?}"),
+                    reason: format!("exceeded its time limit of {limit}"),
                     attempts: run.attempts,
                     ..QueueFinish::default()
                 };

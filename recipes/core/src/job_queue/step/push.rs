@@ -150,7 +150,7 @@ impl Planner<'_> {
                         self.limit_delayed(job, mode, &mut delayed, &mut plan);
                         let holder = self.guarded_holder(view, &job.key, &mut plan);
                         match (holder, other) {
-                            (Some(holder), Some(_)) if self.is_claimed(view, &holder) => {
+                            (Some(holder), _) if self.needs_successor(view, &holder, mode) => {
                                 predecessor = Some(holder);
                                 None
                             }
@@ -230,7 +230,8 @@ impl Planner<'_> {
     pub fn added(&self, view: &impl View) -> u64 {
         let (overriding, mut seen) = (overriding(self.step), BTreeSet::new());
         let is_new = |key: &str| match self.holder(view, key) {
-            Some(holder) => overriding.contains_key(key) && self.is_claimed(view, &holder),
+            Some(holder) => (overriding.get(key))
+                .is_some_and(|job| self.needs_successor(view, &holder, on_duplicate(job))),
             None => true,
         };
         let jobs = self.step.push.iter();

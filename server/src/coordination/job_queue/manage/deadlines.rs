@@ -16,6 +16,7 @@ use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::Queue;
 use crate::coordination::job_queue::queue::now;
+use crate::coordination::job_queue::step::has_job_options;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
@@ -37,6 +38,10 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
     let mut pause = ELECTION_GRACE;
     loop {
         sleep(pause).await;
+        if !has_job_options(coordinator) {
+            pause = PAUSE_MIN;
+            continue;
+        }
         let (started, mut found) = (Instant::now(), Vec::new());
         let cutoff = now(coordinator).saturating_sub(GRACE_MS);
         for keys in queues(core, None) {

@@ -31,6 +31,16 @@ fn with_users() -> World {
 }
 
 #[test]
+fn a_follow_up_needs_the_permissions_of_a_push() {
+    let mut world = with_users();
+    world.caller = caller("ann");
+    world.step(push([job("a")]));
+    let mut step = super::completion::continue_with(&world.take(1), [job("b")]);
+    step.finish[0].follow_ups[0].queue = "other".into();
+    assert_eq!(world.rejected(step), ApplyError::PermissionDenied);
+}
+
+#[test]
 fn a_producer_with_narrow_permissions_can_only_push() {
     let mut world = with_users();
     world.caller = caller("bob");

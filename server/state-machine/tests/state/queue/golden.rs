@@ -1,4 +1,4 @@
-//! Pins what steps write at feature level 12. Members of different releases must apply an entry identically, so if a test here
+//! Pins what steps write at feature levels 12 and 14. Members of different releases must apply an entry identically, so if a test here
 //! fails, do not update it: keep the behavior for existing entries and introduce a new feature level.
 
 use baton_state_machine::EventKind;
@@ -60,6 +60,15 @@ fn the_life_of_a_job_writes_these_keys() {
 
 #[test]
 fn a_long_history_has_this_checksum() {
+    assert_eq!(checksum(false), 3_629_756_583);
+}
+
+#[test]
+fn a_long_history_with_job_options_has_this_checksum() {
+    assert_eq!(checksum(true), 3_458_653_686);
+}
+
+fn checksum(has_job_options: bool) -> u32 {
     // A generator of our own, because the sequences of `rand` change between its releases.
     let mut state = 1_u64;
     let mut history = History::new(|limit| {
@@ -70,7 +79,10 @@ fn a_long_history_has_this_checksum() {
     });
     let (mut world, mut checksum) = (World::new(), 0);
     for round in 0..1500 {
-        let mut command = crate::world::command(history.next());
+        let mut command = crate::world::command(match has_job_options {
+            true => history.next_with_options(),
+            false => history.next(),
+        });
         command.caller = Some(identified(&round.to_string()));
         let applied = world.state.apply(0, &command, Some(&world.rows));
         for row in &applied.rows {
@@ -86,5 +98,5 @@ fn a_long_history_has_this_checksum() {
         world.count(Dir::Dead) > 0,
         "the history covers dead-lettering"
     );
-    assert_eq!(checksum, 3_629_756_583);
+    checksum
 }

@@ -211,7 +211,7 @@ impl Store {
     }
 
     fn expire(&self, time: u64) {
-        let mut expiry = Expiry::new(keys());
+        let mut expiry = Expiry::new(keys(), Dir::Dead);
         while let Some(txn) = now(expiry.next(self, time)).unwrap() {
             self.write(txn);
         }
@@ -225,7 +225,7 @@ impl Store {
         };
         let mut jobs = Vec::new();
         loop {
-            let page = now(manage::jobs(self, &keys(), &request)).unwrap();
+            let page = now(manage::jobs(self, &keys(), &request, NOW)).unwrap();
             assert!(page.jobs.len() <= most as usize);
             jobs.extend(page.jobs.into_iter().filter_map(|info| info.job));
             if page.next.is_empty() {
@@ -284,7 +284,7 @@ fn listings_and_lookups_agree_with_the_counts_and_the_delivery_order() {
         let states = store.states();
         assert!(states.keys().eq(&store.shared().live), "seed {seed}");
         for (id, state) in states {
-            let found = now(manage::job(&store, &keys(), &id)).unwrap();
+            let found = now(manage::job(&store, &keys(), &id, NOW)).unwrap();
             assert_eq!(found.map(|job| job.state()), Some(state), "seed {seed}");
         }
         let listed = store
@@ -393,6 +393,7 @@ fn a_page_of_large_jobs_stays_below_the_default_message_limit_of_grpc() {
         &store,
         &keys(),
         &pb::ListJobsRequest::default(),
+        NOW,
     ))
     .unwrap();
     assert_eq!(page.jobs.len(), 2);
@@ -470,7 +471,9 @@ fn retention_deletes_the_expired_dead_jobs_of_every_priority() {
 fn an_expiry_that_was_planned_under_an_older_policy_deletes_nothing() {
     let store = Store::with_dead([1], |_| job("x"));
     store.shared().world.set_policy(retention(1));
-    let txn = now(Expiry::new(keys()).next(&store, 10)).unwrap().unwrap();
+    let txn = now(Expiry::new(keys(), Dir::Dead).next(&store, 10))
+        .unwrap()
+        .unwrap();
     store.shared().world.set_policy(retention(1000));
     assert!(!store.write(txn).succeeded);
 }
@@ -508,6 +511,81 @@ fn keys_that_do_not_follow_the_layout_are_skipped() {
 fn a_payload_without_an_entry_is_an_error_that_names_its_key() {
     let (store, payload) = (Store::new(), keys().path(Dir::Body, "01000/a"));
     store.shared().world.apply(put(&payload, ""));
-    let found = now(manage::job(&store, &keys(), "01000/a"));
+    let found = now(manage::job(&store, &keys(), "01000/a", NOW));
     assert_eq!(found, Err(ManageError::NoEntry { payload }));
+}
+
+#[test]
+fn completed_jobs_are_listed_until_their_retention_has_passed() {
+    let store = Store::new();
+    for (after, payload) in [(0, "a"), (10, "b")] {
+        let world = &mut store.shared().world;
+        world.set_policy(Policy {
+            completed_retention_ms: Some(100),
+            ..Policy::default()
+        });
+        world.step_after(after, push([job(payload)]));
+        let jobs = world.take(1);
+        world.step_after(after, super::finish(&jobs, Ending::Acknowledge));
+    }
+    let listed = [99, 100, 110].map(|after| {
+        let mut expiry = Expiry::new(keys(), Dir::Done);
+        while let Some(txn) = now(expiry.next(&store, NOW + after)).unwrap() {
+            store.write(txn);
+        }
+        texts(&store.list(JobState::Completed, 1))
+    });
+    assert_eq!(listed, ["a b", "b", ""]);
+}
+
+#[test]
+fn a_listing_can_be_filtered_by_error() {
+    let store = Store::new();
+    for reason in ["Disk full", "timeout", "the DISK is gone"] {
+        let world = &mut store.shared().world;
+        world.step(push([job(reason)]));
+        let mut step = super::finish(&world.take(1), Ending::Fail);
+        (step.finish[0].reason, step.finish[0].attempts) = (reason.into(), 1);
+        world.step(step);
+    }
+    let request = pb::ListJobsRequest {
+        state: JobState::Dead.into(),
+        error: "disk".into(),
+        ..pb::ListJobsRequest::default()
+    };
+    let page = now(manage::jobs(&store, &keys(), &request, NOW)).unwrap();
+    let jobs: Vec<_> = page.jobs.into_iter().filter_map(|info| info.job).collect();
+    assert_eq!(texts(&jobs), "Disk full the DISK is gone");
+}
+
+#[test]
+fn the_deduplication_key_stays_with_the_job_that_survives_a_cancellation() {
+    let keyed = || QueuePush {
+        key: "k".into(),
+        on_duplicate: pb::OnDuplicate::RunAfter.into(),
+        ..job("j")
+    };
+    let holder = |store: &Store| store.shared().world.value(&keys().path(Dir::Dedup, "k"));
+    for (cancelled, survivor) in [
+        (&[0][..], Some(1)),
+        (&[1], Some(0)),
+        (&[0, 1], None),
+        (&[1, 0], None),
+    ] {
+        let store = Store::new();
+        let ids = [(); 2].map(|()| {
+            store.shared().world.step_after(0, push([keyed()]));
+            store.shared().world.take_after(0);
+            holder(&store).unwrap()
+        });
+        store.change(
+            Action::Cancel,
+            cancelled.iter().map(|at| ids[*at].clone()).collect(),
+        );
+        assert_eq!(
+            holder(&store),
+            survivor.map(|at: usize| ids[at].clone()),
+            "{cancelled:?}"
+        );
+    }
 }

@@ -2,11 +2,14 @@
 
 mod admission;
 mod claims;
+mod completion;
 mod cost;
+mod dedup;
 mod golden;
 mod handoff;
 mod manage;
 mod model;
+mod options;
 mod pushes;
 
 use baton_proto::log::queue_finish::Action;
@@ -15,7 +18,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 use baton_state_machine::{KeyRange, QueueStepOutcome, Response};
 
-use crate::world::{World, bytes, grant, put};
+use crate::world::{World, bytes, grant, put, revoke};
 
 const NOW: u64 = 1_700_000_000_000;
 const LEASE: i64 = 7;
@@ -112,6 +115,25 @@ impl World {
             Ok(Response::QueueStep(outcome)) => *outcome,
             other => panic!("the step was not applied: {other:?}"),
         }
+    }
+
+    /// Applies a step with the rules of feature level 14, `after` milliseconds past [`NOW`].
+    fn step_after(&mut self, after: u64, step: QueueStep) -> QueueStepOutcome {
+        self.step(QueueStep {
+            now: NOW + after,
+            has_job_options: true,
+            ..step
+        })
+    }
+
+    fn take_after(&mut self, after: u64) -> Vec<pb::Job> {
+        self.step_after(after, claim(60)).jobs
+    }
+
+    /// Ends all claims without an outcome.
+    fn crash(&mut self) {
+        self.apply(revoke(LEASE));
+        self.apply(grant(LEASE, 60));
     }
 
     fn take(&mut self, most: u32) -> Vec<pb::Job> {

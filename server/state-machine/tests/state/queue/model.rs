@@ -1,7 +1,10 @@
 //! Seeded histories of steps, applied by members that differ in everything that is not replicated.
 
+use std::collections::BTreeSet;
+
 use baton_proto::log::QueueStepResult;
 use baton_proto::log::command::Op;
+use baton_recipes_core::job_queue::JobMetadata;
 use baton_recipes_core::job_queue::step::Planner;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -77,6 +80,69 @@ impl<R: FnMut(u64) -> u64> History<R> {
             }
         }
         step.into()
+    }
+
+    /// Like [`next`](Self::next), with everything that feature level 14 adds.
+    pub fn next_with_options(&mut self) -> Request {
+        if self.below(30) == 0 {
+            let rate = 1 + self.below(30);
+            let policy = format!(
+                r#"{{"attempts":3,"time_limit_ms":900,"rate_limit":{rate},"completed_retention_ms":1}}"#
+            );
+            return put(&keys().path(Dir::Config, "policy"), &policy).into();
+        }
+        let mut request = self.next();
+        let Some(Op::QueueStep(step)) = &mut request.0 else {
+            return request;
+        };
+        step.has_job_options = true;
+        for job in &mut step.push {
+            self.add_options(job);
+        }
+        for claim in &mut step.claims {
+            (claim.isolate, claim.enforce_time_limit) = (self.below(2) == 0, self.below(2) == 0);
+        }
+        for finish in &mut step.finish {
+            let updates = [
+                Action::Expire,
+                Action::Start,
+                Action::Progress,
+                Action::Extend,
+            ];
+            if let Some(update) = updates.get(self.below(12)) {
+                finish.set_action(*update);
+                let (id, fencing_token) = (finish.id.clone(), finish.fencing_token);
+                self.held.push(pb::Job {
+                    id,
+                    fencing_token,
+                    ..pb::Job::default()
+                });
+            }
+            finish.retry_ms = (self.below(2) == 0).then(|| self.below(500) as u64);
+            (finish.stack_trace, finish.output) = ("t".repeat(self.below(2)), Some(bytes("o")));
+            if finish.action() == Action::Acknowledge && self.below(2) == 0 {
+                let mut job = self.job();
+                self.add_options(&mut job);
+                let (now, seed) = (self.now, (self.random)(u64::MAX));
+                finish.follow_ups = vec![QueueStep {
+                    now,
+                    seed,
+                    has_job_options: true,
+                    ..push([job])
+                }];
+            }
+        }
+        request
+    }
+
+    fn add_options(&mut self, job: &mut QueuePush) {
+        if self.below(3) == 0 {
+            (job.key, job.on_duplicate) = (format!("k{}", self.below(6)), self.below(3) as i32);
+        }
+        if self.below(4) == 0 {
+            job.headers.insert("h".into(), "v".into());
+            (job.attempts, job.time_limit_ms) = (self.below(4) as u32, self.below(900) as u32);
+        }
     }
 
     pub fn observe(&mut self, response: &Response) {
@@ -157,6 +223,42 @@ fn restarts_caches_and_the_fallback_do_not_change_what_steps_do() {
             steady.rows == restarting.rows && steady.rows == guarded.rows,
             "seed {seed}"
         );
+    }
+}
+
+#[test]
+fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behind() {
+    for seed in 0..12 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut history = History::new(|limit| rng.random_range(0..limit));
+        let mut world = World::new();
+        for round in 0..300 {
+            let outcome = world.apply(history.next_with_options()).outcome;
+            outcome
+                .iter()
+                .for_each(|response| history.observe(response));
+            let mut running = BTreeSet::new();
+            for claim in world.range(keys().all(Dir::Claim)).unwrap().kvs {
+                let entry = keys().path(Dir::Item, keys().id(Dir::Claim, &claim.key).unwrap());
+                let entry = world.value(&entry).unwrap_or_default();
+                let key = JobMetadata::decode(entry.as_ref()).key;
+                assert!(
+                    key.is_none_or(|key| running.insert(key)),
+                    "seed {seed}, round {round}"
+                );
+            }
+        }
+        (1..=3).for_each(|lease| drop(world.apply(revoke(lease))));
+        world.apply(grant(LEASE, 60));
+        for setting in ["paused", "policy", "rate"] {
+            world.apply(delete(&keys().path(Dir::Config, setting)));
+        }
+        for hour in 1..100 {
+            let jobs = world.take_after(hour * 3_600_000);
+            world.step_after(hour * 3_600_000, finish(&jobs, Action::Acknowledge));
+        }
+        let ended = 2 * world.count(Dir::Dead) + world.count(Dir::Done);
+        assert_eq!(world.state.key_count(), ended, "seed {seed}");
     }
 }
 

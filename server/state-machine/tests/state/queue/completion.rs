@@ -1,0 +1,128 @@
+//! Follow-ups and the records of completed jobs.
+
+use baton_proto::log::{QuotaLimits, QuotaSubject, SetQuota};
+use baton_state_machine::ApplyError;
+use prost::Message;
+
+use super::*;
+
+/// Acknowledges the first of `jobs` with follow-ups in the same queue.
+pub(super) fn continue_with(
+    jobs: &[pb::Job],
+    follow_ups: impl IntoIterator<Item = QueuePush>,
+) -> QueueStep {
+    let mut step = finish(&jobs[..1], Action::Acknowledge);
+    step.has_job_options = true;
+    step.finish[0].follow_ups = vec![QueueStep {
+        seed: 99,
+        has_job_options: true,
+        ..push(follow_ups)
+    }];
+    step
+}
+
+fn running(policy: Policy, job: QueuePush) -> (World, Vec<pb::Job>) {
+    let mut world = world();
+    world.set_policy(policy);
+    world.step_after(0, push([job]));
+    let jobs = world.take_after(0);
+    (world, jobs)
+}
+
+fn retaining() -> Policy {
+    Policy {
+        completed_retention_ms: Some(1000),
+        ..Policy::default()
+    }
+}
+
+fn limit_to_one_job(world: &mut World) {
+    world.apply(SetQuota {
+        subject: Some(QuotaSubject {
+            prefix: bytes(keys().root()),
+            ..QuotaSubject::default()
+        }),
+        limits: Some(QuotaLimits {
+            max_keys: Some(1),
+            ..QuotaLimits::default()
+        }),
+    });
+}
+
+#[test]
+fn follow_ups_are_pushed_once_however_often_the_job_is_acknowledged() {
+    let (mut world, jobs) = running(Policy::default(), job("a"));
+    let mut step = continue_with(&jobs, [job("b"), job("c")]);
+    step.finish.push(step.finish[0].clone());
+    world.step(step.clone());
+    world.step(step);
+    assert_eq!(texts(&world.take_after(0)), "b c");
+}
+
+#[test]
+fn a_follow_up_can_take_the_key_and_the_room_of_its_job() {
+    let keyed = |payload| QueuePush {
+        key: "k".into(),
+        ..job(payload)
+    };
+    let (mut world, jobs) = running(
+        Policy {
+            capacity: Some(1),
+            ..Policy::default()
+        },
+        keyed("a"),
+    );
+    limit_to_one_job(&mut world);
+    world.step(continue_with(&jobs, [keyed("b")]));
+    assert_eq!(texts(&world.take_after(0)), "b");
+}
+
+#[test]
+fn a_follow_up_that_exceeds_the_capacity_refuses_the_acknowledgement() {
+    let (mut world, jobs) = running(
+        Policy {
+            capacity: Some(1),
+            ..Policy::default()
+        },
+        job("a"),
+    );
+    assert_eq!(
+        world.rejected(continue_with(&jobs, [job("b"), job("c")])),
+        ApplyError::QueueFull("q".into())
+    );
+}
+
+#[test]
+fn a_follow_up_that_exceeds_a_quota_refuses_the_acknowledgement() {
+    let (mut world, jobs) = running(Policy::default(), job("a"));
+    limit_to_one_job(&mut world);
+    let refusal = world.rejected(continue_with(&jobs, [job("b"), job("c")]));
+    assert!(matches!(refusal, ApplyError::QuotaExceeded(_)));
+}
+
+#[test]
+fn a_completed_job_has_its_payload_output_and_follow_ups() {
+    let (mut world, jobs) = running(retaining(), job("a"));
+    let mut step = continue_with(&jobs, [job("b")]);
+    step.finish[0].output = Some(bytes("42"));
+    world.step(step);
+    let record = world.range(keys().all(Dir::Done)).unwrap().kvs.remove(0);
+    let record = pb::JobInfo::decode(record.value).unwrap();
+    assert_eq!(texts(record.job.as_slice()), "a");
+    assert_eq!(
+        record.output.unwrap().content,
+        Some(pb::job_output::Content::Text("42".into()))
+    );
+    assert_eq!(record.follow_ups[0].id, world.take_after(0)[0].id);
+}
+
+#[test]
+fn a_completed_job_takes_room_from_later_pushes() {
+    let (mut world, jobs) = running(retaining(), job("a"));
+    limit_to_one_job(&mut world);
+    world.step_after(0, finish(&jobs, Action::Acknowledge));
+    assert!(matches!(
+        world.rejected(push([job("b")])),
+        ApplyError::QuotaExceeded(_)
+    ));
+}

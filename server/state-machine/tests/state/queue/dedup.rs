@@ -1,0 +1,153 @@
+//! The deduplication modes.
+
+use baton_proto::v1::OnDuplicate::{self, Replace, RunAfter, Skip};
+
+use super::*;
+
+fn keyed(payload: &str, mode: OnDuplicate) -> QueuePush {
+    QueuePush {
+        key: "k".into(),
+        on_duplicate: mode.into(),
+        ..job(payload)
+    }
+}
+
+fn delayed(after: u64, job: QueuePush) -> QueuePush {
+    QueuePush {
+        due: NOW + after,
+        ..job
+    }
+}
+
+impl World {
+    /// Runs and acknowledges all jobs that are available at one time, and returns their payloads in batches.
+    fn drain(&mut self, after: u64) -> Vec<String> {
+        let mut batches = Vec::new();
+        loop {
+            let jobs = self.take_after(after);
+            if jobs.is_empty() {
+                return batches;
+            }
+            self.step_after(after, finish(&jobs, Action::Acknowledge));
+            batches.push(texts(&jobs));
+        }
+    }
+}
+
+#[test]
+fn pushes_during_a_run_add_one_job_that_starts_when_the_run_has_ended() {
+    for (mode, expected) in [(Skip, &[][..]), (RunAfter, &["b"]), (Replace, &["c"])] {
+        for group in ["", "g"] {
+            let mut world = world();
+            let keyed = |payload, mode| QueuePush {
+                group: group.into(),
+                ..keyed(payload, mode)
+            };
+            world.step_after(0, push([keyed("a", Skip)]));
+            let running = world.take_after(0);
+            world.step_after(0, push([keyed("b", mode)]));
+            world.step_after(0, push([keyed("c", mode)]));
+            assert_eq!(world.take_after(60_000), []);
+            world.step_after(60_000, finish(&running, Action::Acknowledge));
+            assert_eq!(world.drain(60_000), expected, "{mode:?} in {group:?}");
+            assert_eq!(world.state.key_count(), 0);
+        }
+    }
+}
+
+#[test]
+fn a_push_is_not_lost_with_a_job_that_was_abandoned_on_its_last_attempt() {
+    for mode in [RunAfter, Replace] {
+        let mut world = world();
+        world.step_after(
+            0,
+            push([QueuePush {
+                attempts: 1,
+                ..keyed("a", Skip)
+            }]),
+        );
+        world.take_after(0);
+        world.crash();
+        world.step_after(0, push([keyed("b", mode)]));
+        // One claim dead-letters the abandoned job, and finds nothing else.
+        let mut runs = world.drain(0);
+        runs.extend(world.drain(0));
+        assert_eq!(runs, ["b"], "{mode:?}");
+    }
+}
+
+#[test]
+fn a_successor_waits_for_the_retry_of_its_predecessor() {
+    let mut world = world();
+    world.step_after(0, push([keyed("a", Skip)]));
+    let running = world.take_after(0);
+    world.step_after(0, push([keyed("b", RunAfter)]));
+    world.step_after(0, finish(&running, Action::Fail));
+    assert_eq!(world.drain(60_000), ["a", "b"]);
+}
+
+#[test]
+fn a_successor_runs_although_an_earlier_level_finished_its_predecessor() {
+    let mut world = world();
+    world.step_after(0, push([keyed("a", Skip)]));
+    let running = world.take_after(0);
+    world.step_after(0, push([keyed("b", RunAfter)]));
+    world.step(finish(&running, Action::Acknowledge));
+    assert_eq!(world.drain(10_000), ["b"]);
+}
+
+#[test]
+fn a_successor_keeps_its_own_start_time() {
+    let mut world = world();
+    world.step_after(0, push([keyed("a", Skip)]));
+    let running = world.take_after(0);
+    world.step_after(0, push([delayed(500, keyed("b", RunAfter))]));
+    world.step_after(0, finish(&running, Action::Acknowledge));
+    assert_eq!(world.take_after(499), []);
+    assert_eq!(world.drain(500), ["b"]);
+}
+
+#[test]
+fn a_replaced_job_keeps_its_position() {
+    let mut world = world();
+    world.step_after(0, push([keyed("a", Skip), job("b")]));
+    world.step_after(0, push([keyed("c", Replace)]));
+    assert_eq!(world.drain(0), ["c b"]);
+}
+
+#[test]
+fn replacing_a_delayed_job_moves_its_start_time() {
+    let mut world = world();
+    let others = (0..600).map(|n| QueuePush {
+        key: n.to_string(),
+        ..delayed(9000, job("x"))
+    });
+    world.step_after(0, push(others.chain([delayed(9500, keyed("a", Skip))])));
+    for (after, payload) in [(100, "b"), (100, "c"), (300, "d")] {
+        world.step_after(0, push([delayed(after, keyed(payload, Replace))]));
+    }
+    assert_eq!(world.take_after(299), []);
+    assert_eq!(world.drain(300), ["d"]);
+}
+
+#[test]
+fn replacing_a_job_in_retry_backoff_resets_its_attempts() {
+    let mut world = world();
+    world.step_after(0, push([keyed("a", Skip)]));
+    let running = world.take_after(0);
+    world.step_after(0, finish(&running, Action::Fail));
+    world.step_after(0, push([keyed("b", Replace)]));
+    let jobs = world.take_after(0);
+    assert_eq!(
+        (texts(&jobs), jobs[0].attempt, &jobs[0].id),
+        ("b".into(), 1, &running[0].id)
+    );
+}
+
+#[test]
+fn the_last_replacement_of_a_batch_wins() {
+    let mut world = world();
+    let batch = [("a", Skip), ("b", Replace), ("c", Replace), ("d", RunAfter)];
+    world.step_after(0, push(batch.map(|(payload, mode)| keyed(payload, mode))));
+    assert_eq!(world.drain(0), ["c"]);
+}
