@@ -7,8 +7,9 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use baton_recipes::{BootInstant, LossReason, Lost, Session, SessionState};
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::sync::watch;
 
@@ -56,7 +57,8 @@ pub struct Task<'a> {
     pub environment: Vec<(&'static str, String)>,
     /// Time between SIGTERM and SIGKILL.
     pub grace: Duration,
-    pub time_limit: Option<TimeLimit>,
+    /// The timeout, and then each change of it.
+    pub time_limit: Option<(TimeLimit, BoxStream<'a, TimeLimit>)>,
     /// Keeps the command in this process group.
     pub foreground: bool,
     /// Lets processes that outlive the command keep running.
@@ -108,10 +110,13 @@ pub async fn run_until(
     reporter: Reporter,
     signals: &mut Signals,
 ) -> Result<Exit> {
-    let limit = task.time_limit.map(|TimeLimit { left, grace }| {
+    let to_deadline = |TimeLimit { left, grace }| {
         let kill = (now() + left).saturating_sub(SAFETY_MARGIN);
         deadline(kill, grace, Cause::TimeLimit)
-    });
+    };
+    let (limit, changes) = task.time_limit.unzip();
+    let mut limit = limit.map(to_deadline);
+    let mut changes = changes.unwrap_or_else(|| stream::pending().boxed());
     let Some(until) = until(*state.borrow_and_update(), task.grace, limit) else {
         return Ok(Exit::Stopped(lost.now()));
     };
@@ -160,7 +165,14 @@ pub async fn run_until(
                         _ => Exit::Completed(code),
                     });
                 }
-                None => return Ok(supervisor_died(supervisor, command, task.foreground).await),
+                None => {
+                    supervisor_died(supervisor, command, task.foreground).await;
+                    return Ok(match task.kind {
+                        // The job may be the cause, so the attempt must count.
+                        HoldKind::Job => Exit::Completed(128 + Signal::KILL.as_raw() as u8),
+                        _ => Exit::Stopped(None),
+                    });
+                }
             },
             why = &mut lost, if reason.is_none() => {
                 reason = Some(why);
@@ -176,6 +188,12 @@ pub async fn run_until(
                     supervisor.send(Directive::Until(until));
                 }
                 report_renewals(reporter, state, &task.what, &mut in_jeopardy);
+            }
+            Some(changed) = changes.next(), if reason.is_none() && !is_yielding => {
+                limit = Some(to_deadline(changed));
+                if let Some(until) = self::until(*state.borrow(), task.grace, limit) {
+                    supervisor.send(Directive::Until(until));
+                }
             }
             () = &mut handoff, if reason.is_none() => supervisor.send(Directive::Signal(Signal::TERM.as_raw())),
             () = &mut requested, if !is_yielding && reason.is_none() => {
@@ -259,9 +277,8 @@ fn kill_group(command: Option<Pid>, foreground: bool) {
 }
 
 /// Kills the descendants of the command. The kernel has killed only the command itself.
-async fn supervisor_died(supervisor: Supervisor, command: Option<Pid>, foreground: bool) -> Exit {
+async fn supervisor_died(supervisor: Supervisor, command: Option<Pid>, foreground: bool) {
     kill_group(command, foreground);
     supervisor.wait().await;
     queue_stderr("batonctl: the supervisor was killed, so the command was killed too");
-    Exit::Stopped(None)
 }

@@ -157,3 +157,21 @@ async fn a_job_shows_its_progress_and_failures() {
         "{json}"
     );
 }
+
+#[tokio::test]
+#[ignore = "real time"]
+async fn a_command_outlasts_a_time_limit_that_was_extended() {
+    let server = with_jobs(&["a"]).await;
+    let script = "$BATONCTL queue extend q $BATON_JOB_ID --time-limit=1h >&2; sleep 6; echo done";
+    let mut worker =
+        Background::with_script(&server.address, "queue pop q --time-limit=5s", script);
+    assert_eq!(worker.line().await, "done");
+}
+
+#[tokio::test]
+async fn a_job_that_kills_its_supervisor_uses_an_attempt() {
+    let server = with_jobs(&["a"]).await;
+    let script = "echo $BATON_JOB_ATTEMPT; kill -KILL $PPID; exec sleep 600";
+    let mut worker = Background::with_script(&server.address, "queue work q --retry-in=0", script);
+    assert_eq!([worker.line().await, worker.line().await], ["1", "2"]);
+}

@@ -8,6 +8,7 @@ use baton_recipes::{Failed, Job, LossReason, Queue, Session};
 use bytes::Bytes;
 use clap::Args;
 use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 
@@ -91,11 +92,16 @@ impl JobCommand {
         let id = job.id();
         self.reporter
             .report(format_args!("claimed job {id} with token {}", job.token()));
+        let limit = move || job.time_left().map(|left| self.time_limit(left));
+        let changes = stream::unfold((), move |()| async move {
+            job.time_left_changed().await;
+            Some((limit()?, ()))
+        });
         let task = Task {
             command: &self.words,
             environment: environment(job),
             grace: self.kill_after,
-            time_limit: job.time_left().map(|left| self.time_limit(left)),
+            time_limit: limit().map(|first| (first, changes.boxed())),
             foreground: self.foreground,
             leave: self.leave,
             stdin: Some(piped(job.payload().clone())?),

@@ -192,6 +192,8 @@ scenarios! {
             // The value of an idle worker's key is informational: its label if it waits through the server, or else empty.
             let is_idle_worker = line.contains("-idle/line/");
             let line = line.strip_suffix("worker").filter(|_| is_idle_worker).unwrap_or(&line);
+            // Earlier releases ignore `options`, the last field of a job's metadata.
+            let line = line.split_once(r#","options":"#).map_or(line.to_owned(), |(fields, _)| format!("{fields}}}"));
             mask_ids(line.replace(&t.name, "*").trim_end())
         });
         let mut lines: Vec<_> = lines.collect();

@@ -23,8 +23,7 @@ its worker is alive.
 
 A worker of an SDK, or a Rust or batonctl worker with a timeout, keeps the claim on its own session
 if the cluster has the capability job-options. The job is then also redelivered if the worker dies.
-SDK and Rust workers adopt the new timeout. `batonctl queue work` and `queue pop` still stop their
-command at the original one.
+Such a worker adopts the new timeout.
 
 Any other claim moves to a session of its own, and lasts for the new timeout even if its worker dies.
 
