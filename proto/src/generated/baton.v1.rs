@@ -1614,7 +1614,8 @@ pub struct NextJobsRequest {
     pub enforce_time_limit: bool,
     /// Whether the worker runs suspects alone. A job is a suspect if its workers have abandoned it twice, or once before its last
     /// attempt. A suspect is the only job of its response and has `isolated` set. The worker waits for its other jobs, calls
-    /// `StartJob`, and claims nothing until the suspect has ended.
+    /// `StartJob`, and claims nothing until the suspect has ended. The claim of a suspect that does not start in time ends without using
+    /// an attempt: after 5 s the first time, and twice as long each further time.
     #[prost(bool, tag = "12")]
     pub isolate: bool,
 }

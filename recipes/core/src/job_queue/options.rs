@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use baton_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
 
-use super::policy::{FAILURES_MAX, STACK_TRACE_BYTES_MAX};
+use super::policy::{FAILURES_MAX, STACK_TRACE_BYTES_MAX, START_TIMEOUT_MS};
 
 /// Maximum characters of a worker's label in a [`Failure`].
 const WORKER_MAX: usize = 256;
@@ -29,6 +29,9 @@ pub struct JobOptions {
     /// Number of attempts since the last reported outcome that were abandoned, and are already counted as failures.
     #[serde(skip_serializing_if = "is_default")]
     pub crashes: u32,
+    /// Number of times since then that a worker was too busy to run the job as a suspect.
+    #[serde(skip_serializing_if = "is_default")]
+    pub deferrals: u32,
     /// The job with the same deduplication key that must end before this one starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<Predecessor>,
@@ -62,6 +65,16 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl JobOptions {
+    /// Records that a worker has reported an outcome, so the job is no longer a suspect.
+    pub(super) fn clear_suspicion(&mut self) {
+        (self.crashes, self.deferrals) = (0, 0);
+    }
+
+    /// Returns how long a worker may take to start the job as a suspect. It grows, so that long jobs cannot starve the suspect.
+    pub(super) fn start_timeout_ms(&self) -> u64 {
+        START_TIMEOUT_MS << self.deferrals.min(9)
+    }
+
     /// Total size of the headers' names and values.
     pub fn header_bytes(&self) -> usize {
         self.headers.iter().map(|it| it.0.len() + it.1.len()).sum()

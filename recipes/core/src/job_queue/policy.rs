@@ -30,6 +30,9 @@ pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of follow-ups of one job.
 pub const FOLLOW_UPS_MAX: usize = 1000;
 
+/// Time that the first worker of a suspect has to finish its other jobs and start the suspect.
+pub const START_TIMEOUT_MS: u64 = 5000;
+
 /// Visibility timeout of a worker that polls, unless it or the policy sets one.
 pub const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
 

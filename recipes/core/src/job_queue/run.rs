@@ -14,7 +14,7 @@ pub struct Run {
     /// The enforced time limit, or 0 for none.
     #[serde(skip_serializing_if = "is_default")]
     pub time_limit_ms: u32,
-    /// When the time limit ends, as Unix time in milliseconds.
+    /// When the time limit ends, or the start timeout of a pending suspect, as Unix time in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<u64>,
     /// The worker's maximum number of attempts, or 0 for none. It applies when the deadline passes.

@@ -7,6 +7,9 @@ use crate::history::{Delivery, Nanos, Report};
 use crate::verdict::Judgement;
 use crate::workload::recipes::pipeline::{ATTEMPTS, Payload, TIME_LIMIT_MS};
 
+/// Least time that the server gives a worker to start a suspect.
+const START_TIMEOUT_MS: Nanos = 5000;
+
 /// The jobs, by ID.
 #[derive(Default)]
 pub(super) struct Attempts(BTreeMap<String, Job>);
@@ -110,6 +113,15 @@ impl Job {
             self.used_min += u32::from(is_started);
             self.used_max += u32::from(start.is_some());
             self.crashes += u32::from(is_started);
+            return None;
+        }
+        // The server defers a suspect that does not start in time. That uses no attempt.
+        let waited = step.seen.saturating_sub(claim.asked) / MILLISECOND;
+        let may_be_late = waited >= START_TIMEOUT_MS || !calls.were_clocks_right(step.seen);
+        if may_be_late && !start.is_some_and(|(_, is_confirmed)| is_confirmed) {
+            if start.is_some() {
+                (self.used_max, self.crashes) = (self.used_max + 1, 0);
+            }
             return None;
         }
         self.crashes = 0;

@@ -242,7 +242,10 @@ fn job_info(keys: &Keys, entry: &Entry, reads: [Read; 5], now: u64) -> Option<pb
         progress: run
             .progress
             .map(|(percent, message)| pb::JobProgress { percent, message }),
-        time_left_ms: run.deadline.map(|deadline| deadline.saturating_sub(now)),
+        time_left_ms: run
+            .deadline
+            .filter(|_| !run.is_pending)
+            .map(|deadline| deadline.saturating_sub(now)),
         failures: metadata.options.failures(),
         ..pb::JobInfo::default()
     })

@@ -109,6 +109,10 @@ impl Planner<'_> {
                 self.complete(view, index, &job, plan);
                 Disposition::Ack
             }
+            (Action::Expire, Some(run)) if run.is_pending => {
+                self.defer(view, job, plan);
+                return outcome;
+            }
             (Action::Expire, Some(run)) => {
                 let limit = match run.time_limit_ms {
                     millis if millis % 1000 == 0 => format!("{} s", millis / 1000),
@@ -152,7 +156,7 @@ impl Planner<'_> {
             job.retry(&failure.reason, now.saturating_add(outcome.retry_ms))
         };
         if let Some(metadata) = disposition.metadata_mut() {
-            metadata.options.crashes = 0;
+            metadata.options.clear_suspicion();
             self.record_failure(view, metadata, &job.id, &failure.stack_trace);
         }
         disposition
@@ -186,7 +190,7 @@ impl Planner<'_> {
     /// Ends a claim without counting the attempt.
     fn release(&self, view: &impl View, finish: &QueueFinish, mut job: HeldJob, plan: &mut Plan) {
         if let Some(delay) = finish.retry_ms.filter(|_| self.step.has_job_options) {
-            job.metadata.options.crashes = 0;
+            job.metadata.options.clear_suspicion();
             return self.delay(view, job, self.step.now.saturating_add(delay), plan);
         }
         plan.txn.success.extend(job.release(&self.keys).success);
@@ -195,6 +199,15 @@ impl Planner<'_> {
             let attempt = self.keys.key(Dir::Attempt, &job.id);
             plan.txn.success.push(put(&attempt, Bytes::new(), 0));
         }
+    }
+
+    /// Takes a suspect from a worker that is too busy to start it. The delay lets that worker claim other jobs again.
+    fn defer(&self, view: &impl View, mut job: HeldJob, plan: &mut Plan) {
+        let (abandoned, options) = (job.abandoned(), &mut job.metadata.options);
+        let due = self.step.now.saturating_add(options.start_timeout_ms());
+        options.crashes = options.crashes.saturating_add(abandoned);
+        options.deferrals = options.deferrals.saturating_add(1);
+        self.delay(view, job, due, plan);
     }
 
     /// Adds the operations that delay a job without counting the attempt.

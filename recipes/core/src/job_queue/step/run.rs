@@ -41,8 +41,12 @@ impl Planner<'_> {
                 is_pending: true,
                 ..Run::default()
             };
-            if !is_isolated {
-                run.start(self.step.now);
+            match job.filter(|_| is_isolated) {
+                Some(job) => {
+                    let timeout = job.metadata.options.start_timeout_ms();
+                    run.deadline = Some(self.step.now.saturating_add(timeout));
+                }
+                None => run.start(self.step.now),
             }
             run
         })

@@ -107,7 +107,7 @@ async fn expire(
         tracing::info!(
             queue = keys.name(),
             job,
-            "failed a job that exceeded its time limit"
+            "ended a claim that exceeded its time limit or start timeout"
         );
         has_changed = true;
     }

@@ -65,7 +65,7 @@ fn a_long_history_has_this_checksum() {
 
 #[test]
 fn a_long_history_with_job_options_has_this_checksum() {
-    assert_eq!(checksum(true), 3_458_653_686);
+    assert_eq!(checksum(true), 3_791_906_676);
 }
 
 fn checksum(has_job_options: bool) -> u32 {

@@ -140,6 +140,23 @@ fn a_suspect_uses_no_attempt_until_it_starts() {
 }
 
 #[test]
+fn a_suspect_that_does_not_start_is_deferred_for_ever_longer_without_using_an_attempt() {
+    let mut world = world();
+    world.step_after(0, push([job("a")]));
+    world.take_isolating(0, 2);
+    world.crash();
+    let mut now = 0;
+    for timeout in [5000, 10_000, 20_000] {
+        let jobs = world.take_isolating(now, 2);
+        assert_eq!((jobs[0].attempt, jobs[0].isolated), (2, true));
+        assert!(!world.expires(now + timeout - 1, &jobs));
+        assert!(world.expires(now + timeout, &jobs));
+        now += 2 * timeout;
+        assert_eq!(world.take_isolating(now - 1, 2), []);
+    }
+}
+
+#[test]
 fn a_postponed_job_uses_no_attempt() {
     let mut world = world();
     world.step_after(0, push([job("a")]));
