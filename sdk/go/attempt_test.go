@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -123,4 +124,26 @@ func TestOutcomesAreDeliveredAfterTheSessionsDeadline(t *testing.T) {
 	p.set("/v1/queue/acknowledge", nil)
 	ok(t, receive(t, w.stopped))
 	equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1})
+}
+
+func TestALostSessionIsRenewedForItsHandlers(t *testing.T) {
+	ctx, s := start(t)
+	p, q := newProxy(t, s), s.Client.Queue("q")
+	must(q.Push(ctx, 1))(t)
+	w := startWorker[int](ctx, t, p.client(t, baton.Options{TTL: shortTTL}).Queue("q"))
+	running := receive(t, w.attempts)
+	p.set("/v1/session/renew", loseResponse)
+	receive(t, running.ctx.Done())
+	// The worker has no free slot, so it opens no other session.
+	renewals := make(chan struct{}, 100)
+	p.set("/v1/session/renew", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		forward.ServeHTTP(w, r)
+		renewals <- struct{}{}
+	})
+	receive(t, renewals)
+	receive(t, renewals)
+	w.stop()
+	running.result <- nil
+	ok(t, receive(t, w.stopped))
+	equal(t, must(q.Stats(ctx))(t), baton.QueueStats{})
 }

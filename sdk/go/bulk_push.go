@@ -3,7 +3,10 @@ package baton
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 const (
@@ -38,9 +41,9 @@ func (e *PartlyPushedError) Error() string {
 func (e *PartlyPushedError) Unwrap() error { return e.cause }
 
 // PushMany enqueues any number of jobs in order. A batch of up to 2 MiB of JSON, which is about 1.5 MiB of payloads, is one
-// request. A larger batch is sent in parts of at most 10,000 jobs and 1 MB of JSON. A request enqueues nothing if one of its jobs
-// is invalid or the queue is too full. If a part other than the first fails, PushMany returns the results so far and a
-// [*PartlyPushedError].
+// request. A larger batch, or one that is refused for its size, is sent in parts of at most 10,000 jobs and 1 MB of JSON. A
+// request enqueues nothing if one of its jobs is invalid or the queue is too full. If a part other than the first fails, PushMany
+// returns the results so far and a [*PartlyPushedError].
 func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
 	rest := make([]json.RawMessage, len(jobs))
 	size := 0
@@ -55,13 +58,17 @@ func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
 		size += len(rest[i]) + len(",")
 	}
 	var pushed []Pushed
-	for {
+	for split := size > batchBytesMax; ; {
 		part := rest
-		if size > batchBytesMax {
+		if split {
 			part = firstPart(rest)
 		}
 		var response struct{ Jobs []Pushed }
 		if err := q.c.t.write(ctx, "/v1/queue/push-all", object{"queue": q.name, "jobs": part}, &response); err != nil {
+			if !split && isTooLarge(err) && len(firstPart(rest)) < len(rest) {
+				split = true
+				continue
+			}
 			if len(pushed) == 0 {
 				return nil, err
 			}
@@ -76,6 +83,13 @@ func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
 			return pushed, nil
 		}
 	}
+}
+
+// isTooLarge reports whether a proxy or the server has refused a request for its size, which has no reason of its own.
+func isTooLarge(err error) bool {
+	texts := []string{"HTTP status 413", "request body exceeds the limit", "request is too large"}
+	return errors.Is(err, ErrInvalid) && !detailsOf(err).inDoubt &&
+		slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
 // firstPart returns the jobs of the next request. A job above the size of a part gets a part of its own, and the server decides

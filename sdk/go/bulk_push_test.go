@@ -3,6 +3,7 @@ package baton_test
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -34,6 +35,18 @@ func TestBulkPush(t *testing.T) {
 		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 3}))(t)
 		is(t, errorOf(q.PushMany(ctx, jobs[:4])), baton.ErrQueueFull)
 		equal(t, len(must(q.PushMany(ctx, jobs[:3]))(t)), 3)
+	})
+	run("a batch that a proxy refuses for its size is split", func(ctx context.Context, t *testing.T, q queueFixture) {
+		p := newProxy(t, q.server)
+		p.set("/v1/queue/push-all", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			if r.ContentLength <= 1<<20 {
+				forward.ServeHTTP(w, r)
+				return
+			}
+			_, _ = io.Copy(io.Discard, r.Body)
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+		})
+		equal(t, len(must(p.client(t, baton.Options{}).Queue(q.name).PushMany(ctx, jobs[:3]))(t)), 3)
 	})
 	run("a refused part reports the pushed jobs", func(ctx context.Context, t *testing.T, q queueFixture) {
 		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 3}))(t)

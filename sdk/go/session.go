@@ -114,7 +114,7 @@ func (s *session) alive() bool {
 	return s.ctx.Err() == nil
 }
 
-// end loses all holds and claims, and stops the renewals.
+// end loses all holds and claims, and stops the regular renewals.
 func (s *session) end(loss *Error) {
 	s.lock()
 	defer s.unlock()
@@ -127,6 +127,10 @@ func (s *session) endLocked(loss *Error) {
 	}
 	s.cancel(loss)
 	s.reportLocked()
+	// Anything but a claim has to expire once its loss is signalled.
+	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.unreleased) == 0 {
+		s.background.start(s.renewForHandlers)
+	}
 	for _, h := range s.holds {
 		h.loseLocked(loss)
 	}
@@ -240,14 +244,18 @@ func (s *session) keepTrying(failure string, task func() error) {
 	}
 }
 
-func (s *session) renew(sent instant) {
-	req := request{
+func (s *session) renewalRequest() request {
+	return request{
 		path:           "/v1/session/renew",
 		body:           object{"session": s.id},
 		lane:           laneRenewal,
 		attemptTimeout: renewalTimeout(s.ttl),
 		persistent:     true,
 	}
+}
+
+func (s *session) renew(sent instant) {
+	req := s.renewalRequest()
 	s.keepTrying("baton: cannot renew the session", func() error {
 		// After a pause beyond the deadline, a renewal would only delay the successors.
 		if !sleepUntil(s.ctx, sent.add(s.renewalInterval)) || !s.alive() {
@@ -266,6 +274,35 @@ func (s *session) renew(sent instant) {
 		s.extendLocked(sent, fromMillis(response.Safe))
 		return nil
 	})
+}
+
+// renewForHandlers keeps a session that is presumed lost on the server while handlers run, so that their outcomes count.
+func (s *session) renewForHandlers() {
+	for s.t.ctx.Err() == nil && s.hasHandlers() {
+		due := now().add(s.ttl / 3)
+		ctx, cancel := context.WithTimeout(s.t.ctx, s.ttl/3)
+		_, err := s.t.call(ctx, s.renewalRequest(), nil)
+		cancel()
+		if reasonOf(err) == reasonSessionExpired {
+			return
+		}
+		if err != nil {
+			due = now().add(min(s.ttl/20, time.Second))
+		}
+		sleepUntil(s.t.ctx, due)
+	}
+}
+
+// hasHandlers reports whether the handler of any claim has yet to produce an outcome.
+func (s *session) hasHandlers() bool {
+	s.lock()
+	defer s.unlock()
+	for _, c := range s.claims {
+		if !c.finished {
+			return true
+		}
+	}
+	return false
 }
 
 // enforceDeadline signals the risk and the loss on time, even while a renewal is blocked.
