@@ -1,6 +1,6 @@
 // A bulk push of any size, in parts that each fit into one request.
 
-import { BatonError, Closed, mayHaveApplied, messageOf } from "./errors.js";
+import { BatonError, Closed, Invalid, mayHaveApplied, messageOf } from "./errors.js";
 import type { Pushed } from "./queue.js";
 import { encode } from "./wire.js";
 
@@ -9,6 +9,8 @@ const PART_BYTES_MAX = 1_000_000;
 const PART_JOBS_MAX = 10_000;
 /** The largest request that a server reads by default. Splitting a smaller batch would cost it its atomicity. */
 const WHOLE_BYTES_MAX = 2 << 20;
+/** The size refusals of a proxy and of the server have no reason of their own. */
+const TOO_LARGE = /HTTP status 413|request body exceeds the limit|request is too large/;
 
 /** `pushMany` failed after it had pushed some of its jobs. `cause` is the error of the part that failed. */
 export class PartlyPushed extends BatonError {
@@ -29,12 +31,19 @@ export class PartlyPushed extends BatonError {
 }
 
 /** @internal Passes the encoded jobs to `push` in order, one part at a time. */
-export async function pushInParts(jobs: readonly object[], push: (part: object[]) => Promise<Pushed[]>): Promise<Pushed[]> {
+export async function pushInParts(
+  jobs: readonly object[],
+  push: (part: object[], onDoubt: () => void) => Promise<Pushed[]>,
+  wholeBytesMax = WHOLE_BYTES_MAX,
+): Promise<Pushed[]> {
   const pushed: Pushed[] = [];
-  for (const part of split(jobs)) {
+  for (const part of split(jobs, wholeBytesMax)) {
+    let doubts = 0;
     try {
-      pushed.push(...(await push(part)));
+      pushed.push(...(await push(part, () => doubts++)));
     } catch (cause) {
+      const isTooLarge = cause instanceof Invalid && TOO_LARGE.test(cause.message);
+      if (isTooLarge && doubts === 0 && part.length === jobs.length && split(jobs, 0).length > 1) return pushInParts(jobs, push, 0);
       if (pushed.length === 0) throw cause;
       // Closing the client also breaks off a request that was already sent.
       const isUncertain = mayHaveApplied(cause) || cause instanceof Closed;
@@ -45,7 +54,7 @@ export async function pushInParts(jobs: readonly object[], push: (part: object[]
 }
 
 /** A job above the size of a part gets a part of its own, and the server decides whether it is too large. */
-function split(jobs: readonly object[]): object[][] {
+function split(jobs: readonly object[], wholeBytesMax: number): object[][] {
   const parts: object[][] = [];
   let part: object[] = [];
   let [bytes, total] = [0, 0];
@@ -59,5 +68,5 @@ function split(jobs: readonly object[]): object[][] {
     bytes += size;
     total += size;
   }
-  return parts.length > 1 && total <= WHOLE_BYTES_MAX ? [[...jobs]] : parts;
+  return parts.length > 1 && total <= wholeBytesMax ? [[...jobs]] : parts;
 }

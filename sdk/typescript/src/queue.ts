@@ -116,14 +116,15 @@ export class Queue<T> {
 
   /**
    * Enqueues any number of jobs in order. Up to 2 MiB of JSON go into one request, which enqueues none if a job is invalid or
-   * the queue is full. More are sent in parts, and the failure of a later part rejects with `PartlyPushed`.
+   * the queue is full. A larger batch, or one that is refused for its size, is sent in parts, and the failure of a later part
+   * rejects with `PartlyPushed`.
    */
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
     validate.listOf((job) => validate.options(job as NewJob<T>, { ...PUSH_RULES, payload: () => undefined }))(jobs, "jobs");
     const encoded = jobs.map((job) => this.#encode(job));
     await this.#checkOptions(encoded);
-    return pushInParts(encoded, async (part) => {
-      const response = await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: part });
+    return pushInParts(encoded, async (part, onDoubt) => {
+      const response = await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: part }, { onDoubt });
       return response.jobs?.map(toPushed) ?? [];
     });
   }

@@ -55,6 +55,8 @@ export class Session {
   readonly warn: Settings["warn"];
   /** Time between the deadline and the earliest expiry on the server. */
   readonly stopMargin: number;
+  /** Set by a shard worker. The server can have shards for the session that no hold accounts for. */
+  mayOwnShards = false;
   readonly #transport: Transport;
   readonly #ttl: number;
   readonly #renewalInterval: number;
@@ -65,6 +67,8 @@ export class Session {
   readonly #claims = new Map<string, TrackedClaim>();
   readonly #polls = new Set<Promise<unknown>>();
   readonly #undelivered = new Set<bigint>();
+  /** The holds whose release is not confirmed. */
+  readonly #unreleased = new Set<bigint>();
   /** The candidacies whose release is not confirmed, by hold ID. */
   readonly #resigning = new Map<bigint, { election: string; confirmed: Deferred }>();
   #lastHoldId = 0n;
@@ -138,13 +142,16 @@ export class Session {
     return !this.ended.aborted;
   }
 
-  /** Stops renewing, and tells all holds and claims. The server's session is closed once their work has returned. */
+  /** Stops the regular renewals, and tells all holds and claims. The server's session is closed once their work has returned. */
   end(error: Lost): void {
     if (this.ended.aborted) return;
     this.#standby?.close();
     this.#standby = undefined;
     this.#renewed.resolve();
+    // Anything but a claim has to expire once its loss is signalled.
+    const hasOnlyClaims = this.#holds.size + this.#unreleased.size === 0 && !this.mayOwnShards;
     this.#ended.abort(error);
+    if (error.code === "RENEWAL_FAILED" && hasOnlyClaims) void this.#renewForHandlers();
     this.#owner.onChange();
     for (const dependent of [...this.#holds.values(), ...this.#claims.values()]) dependent.lose(error);
     this.#closeIfUnused();
@@ -175,6 +182,7 @@ export class Session {
    */
   async releaseHold(id: bigint, timeout: number, latest: number, election: string | undefined): Promise<Lost | undefined> {
     if (election !== undefined) this.#resigning.set(id, { election, confirmed: new Deferred() });
+    this.#unreleased.add(id);
     this.removeHold(id);
     if (!this.isAlive()) {
       // The server may still have the session, and other work may delay its closing.
@@ -318,6 +326,22 @@ export class Session {
     });
   }
 
+  /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. Never rejects. */
+  async #renewForHandlers(): Promise<void> {
+    const { closed } = this.#transport;
+    const options = { timeout: this.#ttl / 3, renewalTimeout: this.#renewalTimeout, isBackground: true };
+    while (!closed.aborted && [...this.#claims.values()].some((claim) => !claim.isEnded)) {
+      const sent = new Stopwatch();
+      try {
+        await this.#transport.call(RENEW_PATH, { session: this.id }, options);
+        await sleep(this.#ttl / 3 - sent.elapsed(), [closed]);
+      } catch (error) {
+        if (error instanceof Lost) return;
+        await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [closed]);
+      }
+    }
+  }
+
   async #watch(): Promise<void> {
     const options = {
       timeout: Infinity,
@@ -361,6 +385,7 @@ export class Session {
     const response = await this.#transport.call("/v1/session/release", { session: this.id, id }, options);
     this.#resigning.get(id)?.confirmed.resolve();
     this.#resigning.delete(id);
+    this.#unreleased.delete(id);
     return response;
   }
 

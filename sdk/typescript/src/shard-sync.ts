@@ -50,7 +50,9 @@ export class ShardSync {
     private readonly session: Session,
     private readonly scope: { group: string; worker: string },
     private readonly own: (ownership: Ownership, sync: ShardSync) => Promise<string>,
-  ) {}
+  ) {
+    session.mayOwnShards = true;
+  }
 
   /** Hands off every shard, including those that are granted later. */
   leave(): void {

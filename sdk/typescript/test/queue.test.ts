@@ -151,6 +151,26 @@ test("a job whose results are refused is failed instead of staying claimed", asy
   await reaches(queue, { dead: 1 });
 });
 
+test("a bulk push that a proxy refuses for its size is split", async (t) => {
+  const proxy = await interceptOnce(t, "/v1/queue/push-all", (call) => call.reply(413, "<html>Too Large</html>"));
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  assert.equal((await queue.pushMany(Array(3).fill({ payload: "x".repeat(400_000) }))).length, 3);
+  await reaches(queue, { available: 3 });
+});
+
+test("a lost session is renewed for its handlers", async (t) => {
+  // The client's deadline passes before its first renewal is due.
+  const opened = await post("/v1/session/open", { ttl_ms: 60_000 });
+  const proxy = await interceptOnce(t, "/v1/session/open", (call) => call.reply(200, { ...opened, safe_ms: 1000 }));
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  await queue.push(1);
+  queue.work((job) => aborted(job.signal).then(() => until(isRenewed)));
+  const isRenewed = (): boolean =>
+    proxy.calls.some(({ path, body }) => path === "/v1/session/renew" && body.session === opened.session);
+  await until(isRenewed);
+  await reaches(queue, { idleWorkers: 1 });
+});
+
 test("a job whose results are too large for a proxy is failed without a retry", async (t) => {
   const proxy = await interceptOnce(t, "/v1/queue/acknowledge", (call) => call.reply(413, "<html>Too Large</html>"));
   const queue = await newQueue(t, { endpoints: proxy.endpoint });
