@@ -55,6 +55,12 @@ def test_bulk_push_above_the_request_limit_reports_the_parts_before_a_failure(cl
     assert (len(ids), jobs.stats().available, sorted(set(ids))) == (24, 24, ids)
 
 
+def test_bulk_push_that_a_proxy_refuses_for_its_size_is_split(proxy, other, name):
+    proxy.once("/v1/queue/push-all", lambda request: reply(b"<html>", 413))
+    with baton.Client(proxy.endpoint) as client:
+        assert len(client.queue(name).push_many([bytes(300_000)] * 3)) == other.queue(name).stats().available == 3
+
+
 def test_policy_is_merged_and_its_capacity_enforced(client, name):
     jobs = client.queue(name)
     jobs.set_policy(baton.QueuePolicy(backoff=0.25))

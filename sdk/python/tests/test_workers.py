@@ -90,6 +90,22 @@ def test_outcomes_are_delivered_after_the_session_is_presumed_lost(proxy, baton_
     assert "attempt" not in info(baton_server, name, pushed[1])["job"]
 
 
+def test_lost_session_is_renewed_for_its_handlers(proxy, baton_server, other, name):
+    def handler(job):
+        job.lost.wait(PATIENCE)
+        worker.stop()
+        eventually(lambda: proxy.seen("/v1/session/renew"))
+
+    # The client's deadline passes before its first renewal is due.
+    opened = call(baton_server, "/v1/session/open", ttl_ms=60_000)
+    proxy.once("/v1/session/open", lambda request: reply({**opened, "safe_ms": 1000}))
+    other.queue(name).push("x")
+    with baton.Client(proxy.endpoint) as client:
+        worker = client.queue(name).worker(handler)
+        worker.wait()
+    assert drained(other.queue(name))
+
+
 def test_suspect_runs_alone(baton_server, client, name):
     jobs, events, resume = client.queue(name), Inbox(), threading.Event()
 

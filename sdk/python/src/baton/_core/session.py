@@ -271,8 +271,9 @@ class Session:
         self._claims: dict[tuple[str, str, int], Tenure] = {}
         self._strays: set[tuple[str, str, int]] = set()
         self._undelivered: list[Entry] = []
-        # The candidacies whose release is not confirmed.
-        self._resigning: set[Entry] = set()
+        # The entries whose release is not confirmed.
+        self._unreleased: set[Entry] = set()
+        self._ended_with_only_claims = False
         self._vacated = Signal()
         self._run("deadline timer", self._keep_deadline)
         self._renewal = self._run("renewal", lambda: self._renew(sent))
@@ -329,6 +330,8 @@ class Session:
 
     def end(self, error: Lost) -> None:
         self._error = error = self._error or error
+        if not self.ended.is_set():
+            self._ended_with_only_claims = error.code == "RENEWAL_FAILED" and not (self._entries or self._unreleased)
         for tenure in [*self._entries.values(), *self._claims.values()]:
             if not tenure.ended:
                 tenure.lose(error)
@@ -377,7 +380,7 @@ class Session:
         """Sends Acquire. Returns False if the entry's ID is stale."""
         entry.election = body.get("election", "")
         # The server refuses a candidate with a priority until the session's previous candidacy has been released.
-        while "priority" in body and any(old.election == entry.election for old in self._resigning):
+        while "priority" in body and any(old.election == entry.election for old in self._unreleased):
             if not await wait_any(deadline, self._vacated, self.ended, *until):
                 raise Unavailable(f"cannot release the previous candidacy: {self._transport.describe_failures()}")
             if any(signal.is_set() for signal in (self.ended, *until)):
@@ -415,8 +418,7 @@ class Session:
         self._vacated._pulse()
         if not entry.sent or self._transport.closed:
             return
-        if entry.election:
-            self._resigning.add(entry)
+        self._unreleased.add(entry)
         delivery = self._run("release", lambda: self._deliver(entry))
         try:
             await wait_any(now() + CLEANUP_TIMEOUT if hurry else math.inf, delivery, self.ended)
@@ -473,8 +475,8 @@ class Session:
         else:
             if report and "lost" in response:
                 entry.lose(wire.loss(response["lost"]))
-        if entry in self._resigning:
-            self._resigning.remove(entry)
+        if entry in self._unreleased:
+            self._unreleased.remove(entry)
             self._vacated._pulse()
         return True
 
@@ -499,19 +501,12 @@ class Session:
             sent = now()
 
         while not await wait_any(due, self.ended) and not self.error():
-            request = Request(
-                "/v1/session/renew",
-                {"session": self.id},
-                deadline=self._deadline,
-                until=(self.ended,),
-                urgent=True,
-                attempt_timeout=min(self._ttl / 5, ATTEMPT_TIMEOUT),
-                on_send=on_send,
-            )
+            request = self._renewal_request(self._deadline, self.ended)
+            request.on_send = on_send
             try:
                 response = await self._transport.send(request)
             except Interrupted:
-                return
+                break
             except BatonError as error:
                 log.info("cannot renew session %s: %s", self.id, error)
                 self.note(error)
@@ -520,6 +515,25 @@ class Session:
             if not self.error():
                 self._extend(sent, response)
             due = sent + self._interval
+        await self.ended.wait()
+        if self._ended_with_only_claims:
+            await self._renew_for_handlers()
+
+    async def _renew_for_handlers(self) -> None:
+        """Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count."""
+        while not self._transport.closed and not all(claim.ended for claim in self._claims.values()):
+            due = now() + self._ttl / 3
+            try:
+                await self._transport.send(self._renewal_request(due))
+            except Lost:
+                return
+            except BatonError:
+                due = now() + min(self._ttl / 20, 1)
+            await wait_any(due)
+
+    def _renewal_request(self, deadline: float, *until: Signal) -> Request:
+        body, timeout = {"session": self.id}, min(self._ttl / 5, ATTEMPT_TIMEOUT)
+        return Request("/v1/session/renew", body, deadline=deadline, until=until, urgent=True, attempt_timeout=timeout)
 
     async def _watch(self) -> None:
         failures = 0

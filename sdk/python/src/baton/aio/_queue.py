@@ -48,6 +48,8 @@ _BATCH_BYTES = 2 << 20
 # The parts of a larger batch stay well below the limits of the server and of common proxies.
 _PART_BYTES = 512 << 10
 _PART_JOBS = 1000
+# The size refusals of a proxy and of the server have no reason of their own.
+_TOO_LARGE = ("HTTP status 413", "request body exceeds the limit", "request is too large")
 
 
 class Queue:
@@ -77,14 +79,18 @@ class Queue:
         await self._require_options(job)
         return _pushed(await self._engine().write("/v1/queue/push", {"queue": self._name, **job}))
 
-    async def _push_many(self, jobs: Iterable[Json]) -> list[Pushed]:
-        parts, fields = await _split(jobs)
+    async def _push_many(self, jobs: Iterable[Json], batch_bytes: int = _BATCH_BYTES) -> list[Pushed]:
+        parts, fields = await _split(jobs, batch_bytes)
         await self._require_options(fields)
         pushed: list[Pushed] = []
         for part in parts:
+            request = Request("/v1/queue/push-all", {"queue": self._name, "jobs": part}, request_id(), write=True)
             try:
-                response = await self._engine().write("/v1/queue/push-all", {"queue": self._name, "jobs": part})
+                response = await self._engine().send(request)
             except BatonError as error:
+                is_too_large = isinstance(error, Invalid) and any(text in str(error) for text in _TOO_LARGE)
+                if is_too_large and len(parts) == 1 and not request.in_doubt and len((await _split(part, 0))[0]) > 1:
+                    return await self._push_many(part, 0)
                 if pushed:
                     total = sum(map(len, parts))
                     error.args = (f"pushed the first {len(pushed)} of {total} jobs, then failed: {error}",)
@@ -295,7 +301,7 @@ class Queue:
         await self.worker(handler, middleware=middleware, **options)._work()
 
 
-async def _split(jobs: Iterable[Json]) -> tuple[list[list[Json]], set[str]]:
+async def _split(jobs: Iterable[Json], batch_bytes: int) -> tuple[list[list[Json]], set[str]]:
     """Divides encoded jobs into requests. Also returns the fields that any of the jobs has."""
     parts: list[list[Json]] = [[]]
     fields: set[str] = set()
@@ -311,7 +317,7 @@ async def _split(jobs: Iterable[Json]) -> tuple[list[list[Json]], set[str]]:
         fields.update(job)
         part_size += size
         total += size
-    return parts if total > _BATCH_BYTES else [[job for part in parts for job in part]], fields
+    return parts if total > batch_bytes else [[job for part in parts for job in part]], fields
 
 
 def _stats(stats: Json) -> QueueStats:
