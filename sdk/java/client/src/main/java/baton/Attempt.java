@@ -3,7 +3,6 @@ package baton;
 import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 
 /** One attempt at a job. It occupies a slot of its worker until the outcome is delivered and the handler has ended. */
@@ -24,7 +23,6 @@ final class Attempt {
     private final Context context;
     private final Worker.Handler handler;
     private final JobOutcome outcome;
-    private final AtomicBoolean settling = new AtomicBoolean();
     private volatile Observation observation = Observation.NONE;
     private volatile Thread handlerThread;
     private Future<?> limitTimer;
@@ -190,7 +188,7 @@ final class Attempt {
 
     /** Reports the outcome, unless another thread has begun to. */
     private void settle(Supplier<JobOutcome.Result> report) {
-        if (settling.compareAndSet(false, true)) {
+        if (job.settling.compareAndSet(false, true)) {
             try {
                 JobOutcome.Result result = report.get();
                 observation.end(result.outcome(), result.error());

@@ -2,6 +2,7 @@ package baton;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.regex.Pattern;
 
 /** Pushes any number of jobs, in parts that each fit into one request. */
 final class BulkPush {
@@ -13,18 +14,32 @@ final class BulkPush {
     /** The largest request that a server reads by default. Splitting a smaller batch would cost it its atomicity. */
     private static final int MAX_WHOLE_BYTES = 2 << 20;
 
+    /** Matches the size refusals of a proxy and of the server, which have no reason of their own. */
+    private static final Pattern TOO_LARGE =
+            Pattern.compile("HTTP status 413|request body exceeds the limit|request is too large");
+
     private BulkPush() {}
 
     static List<JobQueue.Pushed> run(Transport transport, String queue, List<Json> jobs) {
+        return run(transport, queue, jobs, MAX_WHOLE_BYTES);
+    }
+
+    private static List<JobQueue.Pushed> run(Transport transport, String queue, List<Json> jobs, int maxWholeBytes) {
         List<JobQueue.Pushed> pushed = new ArrayList<>();
-        for (List<Json> part : split(jobs)) {
+        for (List<Json> part : split(jobs, maxWholeBytes)) {
             Call call = transport
                     .newCall("/v1/queue/push-all", Json.of("queue", queue).with("jobs", part))
                     .write();
             try {
                 transport.run(call).list("jobs", Json.class).forEach(job -> pushed.add(JobQueue.Pushed.from(job)));
             } catch (BatonException e) {
-                if (pushed.isEmpty()) {
+                boolean isWhole = part.size() == jobs.size();
+                if (isWhole
+                        && !call.uncertain
+                        && isTooLarge(e)
+                        && split(jobs, 0).size() > 1) {
+                    return run(transport, queue, jobs, 0);
+                } else if (pushed.isEmpty()) {
                     throw e;
                 }
                 throw new PartlyPushedException(pushed, call.uncertain ? part.size() : 0, jobs.size(), e);
@@ -33,8 +48,13 @@ final class BulkPush {
         return List.copyOf(pushed);
     }
 
+    private static boolean isTooLarge(BatonException error) {
+        return error instanceof InvalidException
+                && TOO_LARGE.matcher(error.getMessage()).find();
+    }
+
     /** A job above the size of a part gets a part of its own, and the server decides whether it is too large. */
-    private static List<List<Json>> split(List<Json> jobs) {
+    private static List<List<Json>> split(List<Json> jobs, int maxWholeBytes) {
         List<List<Json>> parts = new ArrayList<>();
         List<Json> part = new ArrayList<>();
         long bytes = 0;
@@ -51,6 +71,6 @@ final class BulkPush {
             total += size;
         }
         parts.add(part);
-        return total > MAX_WHOLE_BYTES ? parts : List.of(jobs);
+        return total > maxWholeBytes ? parts : List.of(jobs);
     }
 }

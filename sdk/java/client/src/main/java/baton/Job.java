@@ -8,6 +8,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** A job that a worker has claimed. A loss interrupts its handler. */
 public final class Job extends Grant {
@@ -17,7 +18,20 @@ public final class Job extends Grant {
     private final Json fields;
     private final ProgressReporter progress = new ProgressReporter(this);
 
-    private final Session.Member member = this::lose;
+    /** Set when the attempt begins to report its outcome. */
+    final AtomicBoolean settling = new AtomicBoolean();
+
+    private final Session.Member member = new Session.Member() {
+        @Override
+        public void lose(LostException cause) {
+            Job.this.lose(cause);
+        }
+
+        @Override
+        public boolean awaitsOutcome() {
+            return !settling.get();
+        }
+    };
     private volatile long expiry = Clock.NEVER;
 
     Job(Context context, Session session, JobPoller.Terms terms, Json fields) {

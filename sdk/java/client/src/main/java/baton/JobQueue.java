@@ -96,8 +96,9 @@ public final class JobQueue {
     }
 
     /**
-     * Pushes any number of jobs in order, above 2 MiB of JSON in parts of at most 1 MB and 10,000 jobs. A part is
-     * refused as a whole if one of its jobs is invalid or the queue is too full.
+     * Pushes any number of jobs in order, above 2 MiB of JSON in parts of at most 1 MB and 10,000 jobs. A smaller
+     * batch is also split if it is refused for its size. A part is refused as a whole if one of its jobs is invalid or
+     * the queue is too full.
      *
      * @throws PartlyPushedException if a part other than the first fails
      */

@@ -8,6 +8,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 
 /**
  * A lease that this client renews, and the holds and jobs that depend on it.
@@ -32,6 +33,9 @@ final class Session {
     private final Threads threads;
     private final StateTracker states;
     private final Map<Long, Member> holds = new ConcurrentHashMap<>();
+    /** The IDs of the holds whose release is not confirmed. */
+    private final Set<Long> unreleased = ConcurrentHashMap.newKeySet();
+
     private final Set<Member> members = new HashSet<>();
     private final Set<Call> calls = new HashSet<>();
     private final CountDownLatch ended = new CountDownLatch(1);
@@ -40,6 +44,8 @@ final class Session {
     private long atRiskFrom;
     private LostException loss;
     private boolean revoked;
+    private boolean mayOwnShards;
+    private boolean endedWithOnlyClaims;
 
     /** A hold or a job. The session is not closed while it has members, because their work may still be running. */
     interface Member {
@@ -49,6 +55,11 @@ final class Session {
 
         /** Completes a release that an unexpected failure has cut short. Called before each renewal. */
         default void resumeRelease() {}
+
+        /** Whether this is a job whose handler has yet to produce an outcome. */
+        default boolean awaitsOutcome() {
+            return false;
+        }
     }
 
     private Session(Json opened, long sentAt, Context context) {
@@ -124,9 +135,7 @@ final class Session {
         long due = openedAt + renewalInterval;
         while (!awaitEnd(due)) {
             members().forEach(Member::resumeRelease);
-            Call call = new Call("/v1/session/renew", request(), deadline());
-            call.lane = Call.Lane.URGENT;
-            call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
+            Call call = renewalCall(deadline());
             try {
                 Json renewed = run(call);
                 extend(call.sentAt, renewed);
@@ -139,6 +148,42 @@ final class Session {
         }
         // The thread that ended the session may have failed halfway, and this thread is supervised.
         signalLoss();
+        renewForHandlers();
+    }
+
+    private Call renewalCall(long until) {
+        Call call = new Call("/v1/session/renew", request(), until);
+        call.lane = Call.Lane.URGENT;
+        call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
+        return call;
+    }
+
+    /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. */
+    private void renewForHandlers() {
+        long due = Clock.now();
+        while (!transport.isClosed() && isNeededByHandlers()) {
+            if (Clock.until(due) > 0) {
+                LockSupport.parkNanos(Math.min(Clock.until(due), CLOCK_CHECK_INTERVAL));
+                continue;
+            }
+            due = Clock.after(ttl / 3);
+            try {
+                transport.run(renewalCall(due));
+            } catch (LostException e) {
+                return;
+            } catch (BatonException e) {
+                due = Clock.after(Math.min(ttl / 10, Clock.millis(1000)));
+            }
+        }
+    }
+
+    private synchronized boolean isNeededByHandlers() {
+        return endedWithOnlyClaims && members.stream().anyMatch(Member::awaitsOutcome);
+    }
+
+    /** Records that the server can have shards for this session, which no hold accounts for. */
+    synchronized void noteShardWorker() {
+        mayOwnShards = true;
     }
 
     private synchronized void extend(long sentAt, Json renewed) {
@@ -270,12 +315,13 @@ final class Session {
      * by {@code until} continues in the background, because the renewals would otherwise keep the hold forever.
      */
     LostException release(long holdId, long until) {
+        unreleased.add(holdId);
         try {
             Json response = run(releaseCall(holdId, until));
-            resigning.remove(holdId);
+            confirmRelease(holdId);
             return response.has("lost") ? LostException.from(response.object("lost")) : null;
         } catch (LostException e) {
-            resigning.remove(holdId);
+            confirmRelease(holdId);
             return e;
         } catch (BatonException e) {
             releaseLater(holdId);
@@ -284,17 +330,23 @@ final class Session {
     }
 
     void releaseLater(long holdId) {
+        unreleased.add(holdId);
         if (loss() == null) {
             threads.background(() -> {
                 try {
                     run(releaseCall(holdId, Clock.NEVER));
-                    resigning.remove(holdId);
+                    confirmRelease(holdId);
                 } catch (BatonException e) {
                     report("cannot release a hold", e);
                     threads.schedule(ttl / 3, () -> releaseLater(holdId));
                 }
             });
         }
+    }
+
+    private void confirmRelease(long holdId) {
+        resigning.remove(holdId);
+        unreleased.remove(holdId);
     }
 
     private Call releaseCall(long holdId, long until) {
@@ -314,6 +366,11 @@ final class Session {
                 return false;
             }
             loss = cause;
+            // Anything but a claim has to expire once its loss is signalled.
+            endedWithOnlyClaims = cause.code() == LostException.Code.RENEWAL_FAILED
+                    && holds.isEmpty()
+                    && unreleased.isEmpty()
+                    && !mayOwnShards;
             ended.countDown();
         }
         signalLoss();

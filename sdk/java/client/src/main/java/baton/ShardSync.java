@@ -44,6 +44,7 @@ final class ShardSync {
     ShardSync(Context context, Session session, String group, String worker) {
         this.context = context;
         this.session = session;
+        session.noteShardWorker();
         this.group = group;
         this.worker = worker;
     }

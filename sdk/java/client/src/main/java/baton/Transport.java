@@ -160,6 +160,10 @@ final class Transport {
         }
     }
 
+    boolean isClosed() {
+        return closed;
+    }
+
     void close() {
         closed = true;
         running.forEach(Call::cancel);

@@ -16,6 +16,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 import org.junit.jupiter.api.Test;
 
@@ -27,6 +28,7 @@ class AttemptTest {
     private final BlockingQueue<String> events = new LinkedBlockingQueue<>();
 
     private final CountDownLatch delivered = new CountDownLatch(1);
+    private final CountDownLatch renewed = new CountDownLatch(1);
 
     /** Returns a server that delivers one job in each poll. {@code script} responds to the calls about a job. */
     private MockServer serverOf(Function<MockServer.Request, String> script, String... jobs) throws IOException {
@@ -34,6 +36,10 @@ class AttemptTest {
         return new MockServer(request -> switch (request.path()) {
             case "/v1/session/open" -> response(200, "{'session':'1','ttl_ms':600000,'safe_ms':600000}");
             case "/v1/session/watch" -> MockServer.stream("{}");
+            case "/v1/session/renew" -> {
+                renewed.countDown();
+                yield OK;
+            }
             case "/v1/queue/next" -> {
                 if (request.body().number("most") == 0 || request.body().flag("abandon")) {
                     yield response(200, "{'has_job_options':true}");
@@ -67,6 +73,30 @@ class AttemptTest {
                 Client client = clientOf(server).build()) {
             client.queue("q").work(1, AttemptTest::loseSession);
             expect("/v1/queue/acknowledge a", "/v1/queue/acknowledge a", "/v1/session/close");
+        }
+    }
+
+    @Test
+    void aLostSessionIsRenewedForItsHandlers() throws Exception {
+        try (MockServer server = serverOf(request -> OK, JOB);
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(1, job -> {
+                loseSession(job);
+                Threads.uninterruptibly(() -> renewed.await(1, TimeUnit.MINUTES));
+            });
+            expect("/v1/queue/acknowledge a", "/v1/session/close");
+            assertEquals(0, renewed.getCount());
+        }
+    }
+
+    @Test
+    void aBatchThatAProxyRefusesForItsSizeIsSplit() throws Exception {
+        try (MockServer proxy = new MockServer(request -> request.body().size() > 1 << 20
+                        ? response(413, "<html>")
+                        : response(200, "{'jobs':[{'id':'a'}]}"));
+                Client client = clientOf(proxy).build()) {
+            NewJob job = NewJob.of("x".repeat(600_000));
+            assertEquals(2, client.queue("q").pushMany(List.of(job, job)).size());
         }
     }
 

@@ -86,7 +86,7 @@ class WorkerTest {
         JobQueue queue = client.queue("bulk");
         queue.setPolicy(new QueuePolicy().capacity(7));
         List<NewJob> jobs =
-                Collections.nCopies(5, NewJob.of("x".repeat(400_000)).delay(LONG));
+                Collections.nCopies(5, NewJob.of("x".repeat(480_000)).delay(LONG));
         assertEquals(5, queue.pushMany(jobs).size());
         PartlyPushedException error = assertThrows(PartlyPushedException.class, () -> queue.pushMany(jobs));
         assertEquals(List.of(2, 0), List.of(error.pushed().size(), error.uncertain()));
