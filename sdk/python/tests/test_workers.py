@@ -200,6 +200,8 @@ def handle(job):
     time.sleep(600)
 
 if __name__ == "__main__":
+    # A shell's background job starts with SIGINT ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     with baton.Client(sys.argv[1]) as client:
         client.queue(sys.argv[2]).work(handle, processes=sys.argv[3] == "True", stop_on_signals=True, grace=600)
     print(signal.getsignal(signal.SIGINT) is signal.default_int_handler)
