@@ -1,4 +1,4 @@
-//! What the clients of the pipeline queue did with its jobs.
+//! The events that the pipeline queue's clients record.
 
 use serde::{Deserialize, Serialize};
 

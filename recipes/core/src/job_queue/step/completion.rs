@@ -1,4 +1,4 @@
-//! What remains of an acknowledged job: its follow-ups, and the record that the policy retains.
+//! The completion of an acknowledged job: its follow-ups, and the record that the policy retains.
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueFinish, QueueStep, QueueStepResult};
@@ -14,7 +14,7 @@ use crate::job_queue::policy::OUTPUT_BYTES_MAX;
 use crate::job_queue::{Dir, HeldJob, Keys, id};
 use crate::txn::put;
 
-/// Number of records of one step from which on they keep only small payloads, so that applying the step stays short.
+/// Maximum number of records per step that keep a large payload, so that applying the step stays short.
 const LARGE_RECORDS_MAX: usize = 256;
 const SMALL_PAYLOAD_BYTES: usize = 1 << 10;
 
