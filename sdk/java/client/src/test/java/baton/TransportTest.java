@@ -174,7 +174,13 @@ class TransportTest {
                 Client client = clientOf(first, second).build()) {
             client.lock("a").acquire();
             held.countDown();
-            assertEquals(List.of("/v1/session/renew", "/v1/session/watch"), List.of(paths.take(), paths.take()));
+            assertEquals("/v1/session/renew", paths.take());
+            // After a slow connect, the stream waits long enough for further renewals.
+            String next = paths.take();
+            while (next.equals("/v1/session/renew")) {
+                next = paths.take();
+            }
+            assertEquals("/v1/session/watch", next);
         }
     }
 
