@@ -143,33 +143,29 @@ impl Planner<'_> {
             let other = overriding.get(job.key.as_str());
             let mode = other.map_or(OnDuplicate::Skip, |other| on_duplicate(other));
             let mut predecessor = None;
-            if !job.key.is_empty() {
-                let existing = match ids_by_key.get(job.key.as_str()) {
-                    Some(id) => Some(id.clone()),
-                    None => {
-                        self.limit_delayed(job, mode, &mut delayed, &mut plan);
-                        let holder = self.guarded_holder(view, &job.key, &mut plan);
-                        match (holder, other) {
-                            (Some(holder), _) if self.needs_successor(view, &holder, mode) => {
-                                predecessor = Some(holder);
-                                None
-                            }
-                            (Some(holder), Some(other)) if mode == OnDuplicate::Replace => {
-                                let ops = self.replace(view, &holder, new_job(other));
-                                plan.txn.success.extend(ops);
-                                ids_by_key.insert(&job.key, holder.id.clone());
-                                Some(holder.id)
-                            }
-                            (holder, _) => holder.map(|holder| holder.id),
-                        }
+            let mut existing = ids_by_key.get(job.key.as_str()).cloned();
+            if !job.key.is_empty() && existing.is_none() {
+                self.limit_delayed(job, mode, &mut delayed, &mut plan);
+                match (self.guarded_holder(view, &job.key, &mut plan), other) {
+                    (Some(holder), _) if self.needs_successor(view, &holder, mode) => {
+                        predecessor = Some(holder)
                     }
-                };
-                if let Some(id) = existing {
-                    let index = index as u32;
-                    plan.result.duplicates.push(QueueDuplicate { index, id });
-                    continue;
+                    (Some(holder), Some(other)) if mode == OnDuplicate::Replace => {
+                        let ops = self.replace(view, &holder, new_job(other));
+                        plan.txn.success.extend(ops);
+                        ids_by_key.insert(&job.key, holder.id.clone());
+                        existing = Some(holder.id);
+                    }
+                    (holder, _) => existing = holder.map(|holder| holder.id),
                 }
-                ids_by_key.insert(&job.key, id.clone());
+                if existing.is_none() {
+                    ids_by_key.insert(&job.key, id.clone());
+                }
+            }
+            if let Some(id) = existing {
+                let index = index as u32;
+                plan.result.duplicates.push(QueueDuplicate { index, id });
+                continue;
             }
             let previous = groups.get(job.group.as_str()).copied();
             // A group's keys of one revision sort by priority, so a more urgent job would overtake its predecessor.
@@ -229,10 +225,12 @@ impl Planner<'_> {
     /// Returns the number of jobs that the step adds to the queue. Duplicates do not count.
     pub fn added(&self, view: &impl View) -> u64 {
         let (overriding, mut seen) = (overriding(self.step), BTreeSet::new());
-        let is_new = |key: &str| match self.holder(view, key) {
-            Some(holder) => (overriding.get(key))
-                .is_some_and(|job| self.needs_successor(view, &holder, on_duplicate(job))),
-            None => true,
+        // Reading the holder may take a disk read, which a push that skips duplicates does not need.
+        let is_new = |key: &str| match overriding.get(key) {
+            Some(job) => self
+                .holder(view, key)
+                .is_none_or(|holder| self.needs_successor(view, &holder, on_duplicate(job))),
+            None => view.find(&self.keys.key(Dir::Dedup, key)).is_none(),
         };
         let jobs = self.step.push.iter();
         let new =
