@@ -94,17 +94,17 @@ pub(super) fn push_job(request: &pb::PushJobRequest) -> Checked {
 /// Checks a follow-up like a push.
 pub(crate) fn follow_up(queue: &str, job: &pb::NewJob) -> Checked {
     name("queue", queue)?;
+    new_job(job)
+}
+
+fn new_job(job: &pb::NewJob) -> Checked {
     name("group", &job.group)?;
     name("key", &job.key)
 }
 
 pub(super) fn push_jobs(request: &pb::PushJobsRequest) -> Checked {
     name("queue", &request.queue)?;
-    for job in &request.jobs {
-        name("group", &job.group)?;
-        name("key", &job.key)?;
-    }
-    Ok(())
+    request.jobs.iter().try_for_each(new_job)
 }
 
 pub(super) fn count(request: &pb::CountRequest) -> Checked {

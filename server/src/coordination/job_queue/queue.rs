@@ -51,7 +51,7 @@ impl Queue {
 
     pub(crate) fn may_work(&self, state: &State, caller: &Caller) -> Result<(), ApplyError> {
         let rights = state.auth().rights(Some(caller))?;
-        let queue = KeyRange::directory(self.keys.root().trim_end_matches('/').as_bytes());
+        let queue = self.all_keys();
         rights.check(Access::Read, &queue)?;
         rights.check(Access::Write, &queue)
     }
@@ -59,6 +59,20 @@ impl Queue {
     pub(super) fn range(&self, dir: Dir) -> KeyRange {
         let all = self.keys.all(dir);
         KeyRange::new(all.key, all.range_end)
+    }
+
+    /// Returns the range of all the queue's keys.
+    pub(super) fn all_keys(&self) -> KeyRange {
+        KeyRange::directory(self.keys.root().trim_end_matches('/').as_bytes())
+    }
+
+    /// Counts the keys of a directory, in this member's state.
+    pub(super) fn count(&self, coordinator: &Coordinator, dir: Dir) -> usize {
+        coordinator
+            .core()
+            .state()
+            .read()
+            .count_keys(&self.range(dir))
     }
 
     /// Returns the keys of all claims.
@@ -95,11 +109,7 @@ impl Queue {
 
     /// Returns the number of waiting workers, from this member's state.
     pub(crate) fn waiting(&self, coordinator: &Coordinator) -> usize {
-        coordinator
-            .core()
-            .state()
-            .read()
-            .count_keys(&self.range(Dir::Line))
+        self.count(coordinator, Dir::Line)
     }
 }
 

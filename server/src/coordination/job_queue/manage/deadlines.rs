@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{QueueFinish, QueueStep};
+use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::manage::{self, Overdue};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Dir, Keys};
 use baton_recipes_core::txn::when;
 use tokio::time::{Instant, sleep};
 
 use super::local::Local;
-use super::names::{is_empty, queues};
+use super::names::queues;
 use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::Queue;
@@ -46,20 +46,21 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
         let cutoff = now(coordinator).saturating_sub(GRACE_MS);
         for keys in queues(core, None) {
             tokio::task::consume_budget().await;
-            if !is_empty(core, &keys, Dir::Run)
-                && let Ok(overdue) = manage::overdue(&local, &keys, cutoff).await
+            let queue = Queue { keys };
+            if queue.count(coordinator, Dir::Run) > 0
+                && let Ok(overdue) = manage::overdue(&local, &queue.keys, cutoff).await
             {
-                found.push((keys, overdue));
+                found.push((queue, overdue));
             }
         }
         pause = (started.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
-        for (keys, overdue) in found {
+        for (queue, overdue) in found {
             let has_more = overdue.claims.len() + overdue.cleanup.len() == BATCH_MAX;
-            match expire(coordinator, &keys, overdue).await {
+            match expire(coordinator, &queue, overdue).await {
                 Ok(has_changed) if has_more && has_changed => pause = Duration::ZERO,
                 Ok(_) => {}
                 Err(error) => {
-                    let (queue, error) = (keys.name(), error.wire().1);
+                    let (queue, error) = (queue.keys.name(), error.wire().1);
                     tracing::debug!(queue, error, "cannot fail overdue jobs; retrying");
                 }
             }
@@ -70,7 +71,7 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
 /// Returns whether anything has changed. The state machine checks each deadline again, because it may have been extended.
 async fn expire(
     coordinator: &Coordinator,
-    keys: &Keys,
+    queue: &Queue,
     overdue: Overdue,
 ) -> Result<bool, RpcError> {
     let (core, mut has_changed) = (coordinator.core(), !overdue.cleanup.is_empty());
@@ -90,7 +91,7 @@ async fn expire(
     let step = QueueStep {
         finish: finish.collect(),
         has_job_options: true,
-        ..Queue { keys: keys.clone() }.empty_step(coordinator)
+        ..queue.empty_step(coordinator)
     };
     let finished = core
         .propose(INTERNAL_CALLER, step)
@@ -105,7 +106,7 @@ async fn expire(
         .filter(|(_, it)| !it.is_lost)
     {
         tracing::info!(
-            queue = keys.name(),
+            queue = queue.keys.name(),
             job,
             "ended a claim that exceeded its time limit or start timeout"
         );

@@ -1,6 +1,6 @@
 //! Enumeration of the queues in this member's state.
 
-use baton_recipes_core::job_queue::{Dir, Keys, manage};
+use baton_recipes_core::job_queue::{Keys, manage};
 use baton_state_machine::KeyRange;
 
 use crate::core::Core;
@@ -23,13 +23,4 @@ pub(crate) fn queues<'a>(
             }
         }
     })
-}
-
-/// Whether a directory of a queue has no keys.
-pub(super) fn is_empty(core: &Core, keys: &Keys, dir: Dir) -> bool {
-    let all = keys.all(dir);
-    core.state()
-        .read()
-        .count_keys(&KeyRange::new(all.key, all.range_end))
-        == 0
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::manage::Expiry;
-use baton_recipes_core::job_queue::{Dir, Keys};
 use tokio::time::{Instant, sleep};
 
 use super::local::Local;
-use super::names::{is_empty, queues};
+use super::names::queues;
 use crate::coordination::Coordinator;
-use crate::coordination::job_queue::queue::now;
+use crate::coordination::job_queue::queue::{Queue, now};
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
@@ -30,11 +30,12 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
         let (started, mut has_backlog) = (Instant::now(), false);
         for keys in queues(coordinator.core(), None) {
             tokio::task::consume_budget().await;
+            let queue = Queue { keys };
             for dir in Expiry::DIRS {
-                match expire(coordinator, &keys, dir).await {
+                match expire(coordinator, &queue, dir).await {
                     Ok(has_more) => has_backlog |= has_more,
                     Err(error) => {
-                        let (queue, error) = (keys.name(), error.wire().1);
+                        let (queue, error) = (queue.keys.name(), error.wire().1);
                         tracing::debug!(queue, error, "cannot delete expired jobs; retrying");
                     }
                 }
@@ -48,9 +49,9 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
 }
 
 /// Deletes some of a queue's expired jobs, and returns whether more may remain.
-async fn expire(coordinator: &Coordinator, keys: &Keys, dir: Dir) -> Result<bool, RpcError> {
-    let core = coordinator.core();
-    if is_empty(core, keys, dir) {
+async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bool, RpcError> {
+    let (core, keys) = (coordinator.core(), &queue.keys);
+    if queue.count(coordinator, dir) == 0 {
         return Ok(false);
     }
     let (local, mut expiry) = (Local::internal(coordinator), Expiry::new(keys.clone(), dir));

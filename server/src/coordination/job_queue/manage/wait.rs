@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_proto::log::Caller;
 use baton_proto::v1::{self as pb, JobState};
 use baton_recipes_core::job_queue::Dir;
-use baton_state_machine::{Access, KeyRange, State};
+use baton_state_machine::{Access, State};
 use tokio::time::sleep;
 
 use super::get_job;
@@ -29,7 +29,7 @@ pub(crate) async fn wait_for_job(
     let timeout = sleep(Duration::from_millis(wait_ms.into()));
     core.read_barrier().await?;
     let caller = coordinator.established(caller)?;
-    let all_keys = KeyRange::directory(queue.keys.root().trim_end_matches('/').as_bytes());
+    let all_keys = queue.all_keys();
     let denied = coordinator.until_denied(|state| {
         let rights = state.auth().rights(Some(&caller))?;
         rights.check(Access::Read, &all_keys)
