@@ -1452,7 +1452,7 @@ pub struct PushJobRequest {
     /// `group`.
     #[prost(uint64, tag = "12")]
     pub start_ms: u64,
-    /// What to do if the queue already has a job with this `key`.
+    /// Deduplication mode, which applies if the queue already has a job with this `key`.
     #[prost(enumeration = "OnDuplicate", tag = "13")]
     pub on_duplicate: i32,
     /// Payload. Default: empty.

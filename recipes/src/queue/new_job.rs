@@ -22,8 +22,8 @@ pub enum OnDuplicate {
     Skip,
     /// If the existing job is claimed, pushes a job that starts after it has ended. Otherwise pushes nothing.
     RunAfter,
-    /// Like `RunAfter`, but an existing job that is not claimed gets the new payload, headers, limits and start time. It keeps
-    /// its id, priority and group. A job in retry backoff, or one that was delayed by a push with `Skip`, gets only the payload.
+    /// Like `RunAfter`, but an existing job that is not claimed gets the new payload, headers, limits and start time, and its
+    /// attempts are reset. It keeps its id, priority and group.
     Replace,
 }
 

@@ -8,7 +8,7 @@ import type * as wire from "./wire.js";
 /**
  * The effect of a push whose key is in use. `SKIP` pushes nothing. `RUN_AFTER` pushes only if the existing job is running, and the new
  * job starts after it. `REPLACE` does the same, and gives a job that is still waiting the new payload, headers, limits and start time.
- * A job in retry backoff, or one that was delayed by a push with `SKIP`, gets only the payload.
+ * It also resets that job's attempts.
  */
 export type OnDuplicate = "SKIP" | "RUN_AFTER" | "REPLACE";
 

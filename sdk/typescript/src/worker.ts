@@ -104,7 +104,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #done: Promise<void>;
   #grace: number;
   #slotFreed = new Deferred();
-  /** The terms of the latest response. A worker of several queues reads them anew with each selection. */
+  /** The claim settings from the latest response. A worker of several queues refreshes them with each selection. */
   #terms: Terms | undefined;
   /** Number of consecutive selections whose jobs other workers have claimed first. */
   #misses = 0;

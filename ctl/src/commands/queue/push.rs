@@ -40,7 +40,7 @@ pub struct Push {
     /// Deduplication key: if the queue already has a job with this key, print that job's ID instead of adding another
     #[arg(long, value_name = "KEY")]
     unique: Option<String>,
-    /// What to do if the queue already has a job with the deduplication key
+    /// Deduplication mode, which applies if the queue already has a job with the same key
     #[arg(long, value_name = "MODE", requires = "unique")]
     on_duplicate: Option<Mode>,
     /// Set a header, such as traceparent; can be repeated

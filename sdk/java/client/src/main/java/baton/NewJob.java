@@ -26,7 +26,7 @@ public final class NewJob {
         RUN_AFTER,
         /**
          * Like {@link #RUN_AFTER}, but a job that is still waiting gets the new payload, headers, limits and start
-         * time. A job in retry backoff, or one that was delayed by a push with {@link #SKIP}, gets only the payload.
+         * time, and its attempts are reset.
          */
         REPLACE
     }
