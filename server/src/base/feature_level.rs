@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 14;
+pub const LEVEL: u32 = 15;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -53,6 +53,10 @@ pub const WITH_SCOPED_REQUEST_IDS: u32 = baton_state_machine::SCOPED_REQUEST_IDS
 pub const WITH_QUOTA_METADATA: u32 = baton_state_machine::QUOTA_METADATA_LEVEL;
 /// First feature level that supports the options of jobs and policies, follow-ups, enforced time limits and shard failures.
 pub const WITH_JOB_OPTIONS: u32 = 14;
+/// First feature level at which the state machine adds to a counter.
+pub const WITH_COUNTER_ADDITIONS: u32 = 15;
+/// First feature level that supports permanent non-voting members.
+pub const WITH_OBSERVERS: u32 = 15;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
