@@ -479,6 +479,9 @@ pub struct HealthReport {
     /// The term in which the member is the leader, or 0 if it is not.
     #[prost(uint64, tag = "9")]
     pub leader_term: u64,
+    /// Why the member refuses new sessions. Empty if it accepts them.
+    #[prost(string, tag = "10")]
+    pub shortage: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewRequest {

@@ -766,6 +766,8 @@ pub mod problem {
         ScheduleSkipping = 19,
         /// Workers of a shard group have recently given up shards because their handlers failed.
         FailingShards = 20,
+        /// A member refuses new sessions, because it has no memory or file descriptors left for more clients.
+        MemberFull = 21,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -795,6 +797,7 @@ pub mod problem {
                 Self::OverdueClaims => "OVERDUE_CLAIMS",
                 Self::ScheduleSkipping => "SCHEDULE_SKIPPING",
                 Self::FailingShards => "FAILING_SHARDS",
+                Self::MemberFull => "MEMBER_FULL",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -821,6 +824,7 @@ pub mod problem {
                 "OVERDUE_CLAIMS" => Some(Self::OverdueClaims),
                 "SCHEDULE_SKIPPING" => Some(Self::ScheduleSkipping),
                 "FAILING_SHARDS" => Some(Self::FailingShards),
+                "MEMBER_FULL" => Some(Self::MemberFull),
                 _ => None,
             }
         }

@@ -19596,6 +19596,7 @@ impl serde::Serialize for problem::Kind {
             Self::OverdueClaims => "OVERDUE_CLAIMS",
             Self::ScheduleSkipping => "SCHEDULE_SKIPPING",
             Self::FailingShards => "FAILING_SHARDS",
+            Self::MemberFull => "MEMBER_FULL",
         };
         serializer.serialize_str(variant)
     }
@@ -19628,6 +19629,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
             "OVERDUE_CLAIMS",
             "SCHEDULE_SKIPPING",
             "FAILING_SHARDS",
+            "MEMBER_FULL",
         ];
 
         struct GeneratedVisitor;
@@ -19689,6 +19691,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
                     "OVERDUE_CLAIMS" => Ok(problem::Kind::OverdueClaims),
                     "SCHEDULE_SKIPPING" => Ok(problem::Kind::ScheduleSkipping),
                     "FAILING_SHARDS" => Ok(problem::Kind::FailingShards),
+                    "MEMBER_FULL" => Ok(problem::Kind::MemberFull),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }

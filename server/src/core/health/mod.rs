@@ -108,6 +108,7 @@ impl Core {
             is_out_of_service: verdict.is_out_of_service,
             leader_term: if view.leads { view.term } else { 0 },
             saved_states: health.saved_states.load(Ordering::Relaxed),
+            shortage: String::new(),
         }
     }
 

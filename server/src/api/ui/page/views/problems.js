@@ -35,6 +35,7 @@ const KINDS = {
     OVERDUE_CLAIMS: { title: "Overdue claims", state: "claimed" },
     SCHEDULE_SKIPPING: { title: "Skipping schedule" },
     FAILING_SHARDS: { title: "Failing shards" },
+    MEMBER_FULL: { title: "Full member" },
 }
 
 /** @type {Record<pb.Problem.Severity, import("../core/widgets.js").Tone>} */
