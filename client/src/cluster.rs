@@ -34,6 +34,7 @@ impl Client {
         let request = pb::MemberAddRequest {
             peer_ur_ls: peer_urls,
             is_learner,
+            is_observer: false,
         };
         call!(
             self,

@@ -590,6 +590,7 @@ async fn a_backup_records_removed_members() {
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:1".to_owned()],
         is_learner: true,
+        is_observer: false,
     };
     let added = members.member_add(add).await.expect("it is added");
     let id = added.into_inner().member.expect("a member").id;

@@ -207,6 +207,7 @@ impl Operator {
             let request = pb::MemberAddRequest {
                 peer_ur_ls: place.urls.clone(),
                 is_learner,
+                is_observer: false,
             };
             match self.ask(request).await {
                 Outcome::Ok(Answer::MemberAdd(added)) => return Some(added),

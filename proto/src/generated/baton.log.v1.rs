@@ -739,6 +739,9 @@ pub struct Node {
     /// not count towards quorum.
     #[prost(bool, tag = "2")]
     pub joins: bool,
+    /// The member serves clients and is never promoted. Requires feature level 15.
+    #[prost(bool, tag = "3")]
+    pub is_observer: bool,
 }
 /// The voter sets and the addresses of all members. There is one set, or two during joint consensus. Members that are in no set
 /// are learners.

@@ -3384,12 +3384,18 @@ impl serde::Serialize for Node {
         if self.joins {
             len += 1;
         }
+        if self.is_observer {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.Node", len)?;
         if !self.peer_urls.is_empty() {
             struct_ser.serialize_field("peerUrls", &self.peer_urls)?;
         }
         if self.joins {
             struct_ser.serialize_field("joins", &self.joins)?;
+        }
+        if self.is_observer {
+            struct_ser.serialize_field("isObserver", &self.is_observer)?;
         }
         struct_ser.end()
     }
@@ -3404,12 +3410,15 @@ impl<'de> serde::Deserialize<'de> for Node {
             "peer_urls",
             "peerUrls",
             "joins",
+            "is_observer",
+            "isObserver",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             PeerUrls,
             Joins,
+            IsObserver,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -3433,6 +3442,7 @@ impl<'de> serde::Deserialize<'de> for Node {
                         match value {
                             "peerUrls" | "peer_urls" => Ok(GeneratedField::PeerUrls),
                             "joins" => Ok(GeneratedField::Joins),
+                            "isObserver" | "is_observer" => Ok(GeneratedField::IsObserver),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -3454,6 +3464,7 @@ impl<'de> serde::Deserialize<'de> for Node {
             {
                 let mut peer_urls__ = None;
                 let mut joins__ = None;
+                let mut is_observer__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::PeerUrls => {
@@ -3468,11 +3479,18 @@ impl<'de> serde::Deserialize<'de> for Node {
                             }
                             joins__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::IsObserver => {
+                            if is_observer__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isObserver"));
+                            }
+                            is_observer__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(Node {
                     peer_urls: peer_urls__.unwrap_or_default(),
                     joins: joins__.unwrap_or_default(),
+                    is_observer: is_observer__.unwrap_or_default(),
                 })
             }
         }

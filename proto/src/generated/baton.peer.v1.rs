@@ -382,7 +382,7 @@ pub struct MemberChange {
 pub mod member_change {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Kind {
-        /// ID, peer URLs and learner flag of the new member.
+        /// ID, peer URLs and role of the new member.
         #[prost(message, tag = "1")]
         Add(super::super::super::super::etcdserverpb::Member),
         /// ID of the member to remove.
@@ -629,6 +629,7 @@ pub enum MemberRefusal {
     NotALearner = 7,
     NotInSync = 8,
     MembersTooOld = 9,
+    IsObserver = 10,
 }
 impl MemberRefusal {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -647,6 +648,7 @@ impl MemberRefusal {
             Self::NotALearner => "NOT_A_LEARNER",
             Self::NotInSync => "NOT_IN_SYNC",
             Self::MembersTooOld => "MEMBERS_TOO_OLD",
+            Self::IsObserver => "IS_OBSERVER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -662,6 +664,7 @@ impl MemberRefusal {
             "NOT_A_LEARNER" => Some(Self::NotALearner),
             "NOT_IN_SYNC" => Some(Self::NotInSync),
             "MEMBERS_TOO_OLD" => Some(Self::MembersTooOld),
+            "IS_OBSERVER" => Some(Self::IsObserver),
             _ => None,
         }
     }

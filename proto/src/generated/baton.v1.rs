@@ -679,7 +679,7 @@ pub struct ClusterMember {
     /// Whether it is the Raft leader.
     #[prost(bool, tag = "4")]
     pub leader: bool,
-    /// Whether it is a learner, which does not vote.
+    /// Whether it is a learner, which does not vote until it is promoted.
     #[prost(bool, tag = "5")]
     pub learner: bool,
     /// Whether it is the responding member.
@@ -691,6 +691,9 @@ pub struct ClusterMember {
     /// The etcd version and the feature level that the member reported when it last started.
     #[prost(string, tag = "8")]
     pub version: ::prost::alloc::string::String,
+    /// Whether it is an observer, which serves all client calls and never votes.
+    #[prost(bool, tag = "9")]
+    pub observer: bool,
 }
 /// A condition that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

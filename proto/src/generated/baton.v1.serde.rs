@@ -3040,6 +3040,9 @@ impl serde::Serialize for ClusterMember {
         if !self.version.is_empty() {
             len += 1;
         }
+        if self.observer {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ClusterMember", len)?;
         if self.id != 0 {
             #[allow(clippy::needless_borrow)]
@@ -3067,6 +3070,9 @@ impl serde::Serialize for ClusterMember {
         if !self.version.is_empty() {
             struct_ser.serialize_field("version", &self.version)?;
         }
+        if self.observer {
+            struct_ser.serialize_field("observer", &self.observer)?;
+        }
         struct_ser.end()
     }
 }
@@ -3086,6 +3092,7 @@ impl<'de> serde::Deserialize<'de> for ClusterMember {
             "responding",
             "reachable",
             "version",
+            "observer",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -3098,6 +3105,7 @@ impl<'de> serde::Deserialize<'de> for ClusterMember {
             Responding,
             Reachable,
             Version,
+            Observer,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -3127,6 +3135,7 @@ impl<'de> serde::Deserialize<'de> for ClusterMember {
                             "responding" => Ok(GeneratedField::Responding),
                             "reachable" => Ok(GeneratedField::Reachable),
                             "version" => Ok(GeneratedField::Version),
+                            "observer" => Ok(GeneratedField::Observer),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -3154,6 +3163,7 @@ impl<'de> serde::Deserialize<'de> for ClusterMember {
                 let mut responding__ = None;
                 let mut reachable__ = None;
                 let mut version__ = None;
+                let mut observer__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -3206,6 +3216,12 @@ impl<'de> serde::Deserialize<'de> for ClusterMember {
                             }
                             version__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Observer => {
+                            if observer__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("observer"));
+                            }
+                            observer__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(ClusterMember {
@@ -3217,6 +3233,7 @@ impl<'de> serde::Deserialize<'de> for ClusterMember {
                     responding: responding__.unwrap_or_default(),
                     reachable: reachable__.unwrap_or_default(),
                     version: version__.unwrap_or_default(),
+                    observer: observer__.unwrap_or_default(),
                 })
             }
         }

@@ -605,6 +605,10 @@ pub struct Member {
     pub client_ur_ls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "5")]
     pub is_learner: bool,
+    /// Baton extension: the member is an observer, which serves all client calls and never votes. `isLearner` is set too, because
+    /// etcd's tools count every other member towards quorum.
+    #[prost(bool, tag = "100")]
+    pub is_observer: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberAddRequest {
@@ -612,6 +616,9 @@ pub struct MemberAddRequest {
     pub peer_ur_ls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "2")]
     pub is_learner: bool,
+    /// Baton extension: adds an observer. Set `isLearner` too, so that a server without observers does not add a voter.
+    #[prost(bool, tag = "100")]
+    pub is_observer: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberAddResponse {

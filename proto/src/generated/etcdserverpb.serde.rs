@@ -7320,6 +7320,9 @@ impl serde::Serialize for Member {
         if self.is_learner {
             len += 1;
         }
+        if self.is_observer {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("etcdserverpb.Member", len)?;
         if self.id != 0 {
             #[allow(clippy::needless_borrow)]
@@ -7338,6 +7341,9 @@ impl serde::Serialize for Member {
         if self.is_learner {
             struct_ser.serialize_field("isLearner", &self.is_learner)?;
         }
+        if self.is_observer {
+            struct_ser.serialize_field("isObserver", &self.is_observer)?;
+        }
         struct_ser.end()
     }
 }
@@ -7353,6 +7359,7 @@ impl<'de> serde::Deserialize<'de> for Member {
             "peerURLs",
             "clientURLs",
             "isLearner",
+            "isObserver",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -7362,6 +7369,7 @@ impl<'de> serde::Deserialize<'de> for Member {
             PeerUrLs,
             ClientUrLs,
             IsLearner,
+            IsObserver,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -7388,6 +7396,7 @@ impl<'de> serde::Deserialize<'de> for Member {
                             "peerURLs" => Ok(GeneratedField::PeerUrLs),
                             "clientURLs" => Ok(GeneratedField::ClientUrLs),
                             "isLearner" => Ok(GeneratedField::IsLearner),
+                            "isObserver" => Ok(GeneratedField::IsObserver),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -7412,6 +7421,7 @@ impl<'de> serde::Deserialize<'de> for Member {
                 let mut peer_ur_ls__ = None;
                 let mut client_ur_ls__ = None;
                 let mut is_learner__ = None;
+                let mut is_observer__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -7446,6 +7456,12 @@ impl<'de> serde::Deserialize<'de> for Member {
                             }
                             is_learner__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::IsObserver => {
+                            if is_observer__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isObserver"));
+                            }
+                            is_observer__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(Member {
@@ -7454,6 +7470,7 @@ impl<'de> serde::Deserialize<'de> for Member {
                     peer_ur_ls: peer_ur_ls__.unwrap_or_default(),
                     client_ur_ls: client_ur_ls__.unwrap_or_default(),
                     is_learner: is_learner__.unwrap_or_default(),
+                    is_observer: is_observer__.unwrap_or_default(),
                 })
             }
         }
@@ -7474,12 +7491,18 @@ impl serde::Serialize for MemberAddRequest {
         if self.is_learner {
             len += 1;
         }
+        if self.is_observer {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("etcdserverpb.MemberAddRequest", len)?;
         if !self.peer_ur_ls.is_empty() {
             struct_ser.serialize_field("peerURLs", &self.peer_ur_ls)?;
         }
         if self.is_learner {
             struct_ser.serialize_field("isLearner", &self.is_learner)?;
+        }
+        if self.is_observer {
+            struct_ser.serialize_field("isObserver", &self.is_observer)?;
         }
         struct_ser.end()
     }
@@ -7493,12 +7516,14 @@ impl<'de> serde::Deserialize<'de> for MemberAddRequest {
         const FIELDS: &[&str] = &[
             "peerURLs",
             "isLearner",
+            "isObserver",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             PeerUrLs,
             IsLearner,
+            IsObserver,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -7522,6 +7547,7 @@ impl<'de> serde::Deserialize<'de> for MemberAddRequest {
                         match value {
                             "peerURLs" => Ok(GeneratedField::PeerUrLs),
                             "isLearner" => Ok(GeneratedField::IsLearner),
+                            "isObserver" => Ok(GeneratedField::IsObserver),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -7543,6 +7569,7 @@ impl<'de> serde::Deserialize<'de> for MemberAddRequest {
             {
                 let mut peer_ur_ls__ = None;
                 let mut is_learner__ = None;
+                let mut is_observer__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::PeerUrLs => {
@@ -7557,11 +7584,18 @@ impl<'de> serde::Deserialize<'de> for MemberAddRequest {
                             }
                             is_learner__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::IsObserver => {
+                            if is_observer__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isObserver"));
+                            }
+                            is_observer__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(MemberAddRequest {
                     peer_ur_ls: peer_ur_ls__.unwrap_or_default(),
                     is_learner: is_learner__.unwrap_or_default(),
+                    is_observer: is_observer__.unwrap_or_default(),
                 })
             }
         }

@@ -1,4 +1,7 @@
 //! Membership changes. Any member accepts the request; the leader validates it and commits it as a single Raft entry.
+//!
+//! An observer is a Raft learner that serves clients like a follower and is never promoted. Its [`Member`] has `is_learner` set too,
+//! so `!is_learner` always selects the voters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -65,6 +68,12 @@ impl Core {
     }
 
     async fn change_until_known(&self, change: &Kind) -> Result<(), MembersError> {
+        // A leader of an earlier release would ignore the role and add a learner.
+        if adds_observer(change)
+            && feature_level::of_cluster(&self.state().read()) < feature_level::WITH_OBSERVERS
+        {
+            return Err(MembersError::Refused(MemberRefusal::MembersTooOld));
+        }
         loop {
             let leadership = self.leader().await?;
             match self.request_change(leadership, change).await {
@@ -208,7 +217,11 @@ impl Core {
                     connected: &|id| self.shared.peers.connected_for(id),
                     progress: &|id| self.shared.raft.progress(id),
                 };
-                let refusal = if feature_level::of_cluster(&state) < feature_level::WITH_MEMBERS {
+                let level = match adds_observer(change) {
+                    true => feature_level::WITH_OBSERVERS,
+                    false => feature_level::WITH_MEMBERS,
+                };
+                let refusal = if feature_level::of_cluster(&state) < level {
                     Some(MemberRefusal::MembersTooOld)
                 } else {
                     view.refusal(self.shared.identity.member_rules, change)
@@ -245,6 +258,10 @@ impl Core {
     }
 }
 
+fn adds_observer(change: &Kind) -> bool {
+    matches!(change, Kind::Add(member) if member.is_observer)
+}
+
 /// Returns the members that are joining a running cluster as voters and have not been promoted yet.
 fn joining(stored: &StoredMembership) -> Vec<u64> {
     let Some(membership) = &stored.membership else {
@@ -270,11 +287,16 @@ impl LeaderView<'_> {
     /// Returns the reason to reject a change, if any, by etcd's rules.
     fn refusal(&self, rules: MemberRules, change: &Kind) -> Option<MemberRefusal> {
         use MemberRefusal::{
-            IdExists, NotALearner, NotEnoughStarted, NotFound, NotInSync, TooManyLearners,
-            Unhealthy,
+            IdExists, IsObserver, NotALearner, NotEnoughStarted, NotFound, NotInSync,
+            TooManyLearners, Unhealthy,
         };
         let refuse = |is_refused: bool, why| is_refused.then_some(why);
         match change {
+            // An observer never changes the quorum, so it may be added while a voter is down.
+            Kind::Add(member) if member.is_observer => {
+                refuse(self.members.contains_key(&member.id), IdExists)
+                    .or(self.url_conflict(member))
+            }
             Kind::Add(member) => {
                 let voters = self.voters().count();
                 // A single-member cluster may add a second voter, although it then has no quorum until that voter starts.
@@ -282,7 +304,7 @@ impl LeaderView<'_> {
                 let lacks_started =
                     !member.is_learner && !is_first && self.started(None) < quorum_size(voters + 1);
                 let is_unhealthy = voters > 1 && self.healthy() < quorum_size(voters + 1);
-                let learners = self.members.len() - voters;
+                let learners = self.members.values().filter(|it| !it.is_observer).count() - voters;
                 refuse(rules.is_strict && lacks_started, NotEnoughStarted)
                     .or(refuse(rules.is_strict && is_unhealthy, Unhealthy))
                     .or(refuse(self.members.contains_key(&member.id), IdExists))
@@ -318,6 +340,7 @@ impl LeaderView<'_> {
                 let lacks_started = self.started(None) + 1 < quorum_size(self.voters().count() + 1);
                 let is_in_sync = (self.progress)(*id).is_some_and(|has| has >= READY_FRACTION);
                 refuse(!member.is_learner, NotALearner)
+                    .or(refuse(member.is_observer, IsObserver))
                     .or(refuse(!is_in_sync, NotInSync))
                     .or(refuse(rules.is_strict && lacks_started, NotEnoughStarted))
             }
@@ -383,12 +406,14 @@ mod tests {
     }
 
     /// `members` has one letter per member, the leader first: `s` stable, `n` newly connected, `d` down, `u` not started yet, `l`
-    /// a learner in sync, `b` a learner that is behind.
+    /// a learner in sync, `b` a learner that is behind, `o` an observer.
     fn refusal(members: &str, rules: MemberRules, change: Kind) -> Option<MemberRefusal> {
         let kinds: BTreeMap<u64, char> = (1..).zip(members.chars()).collect();
         let members = kinds.iter().map(|(id, kind)| {
             let name = if *kind == 'u' { "" } else { "m" };
-            (*id, member(*id, name, "lb".contains(*kind)))
+            let mut member = member(*id, name, "lbo".contains(*kind));
+            member.is_observer = *kind == 'o';
+            (*id, member)
         });
         let view = LeaderView {
             me: 1,
@@ -416,6 +441,7 @@ mod tests {
             ("su", Some(NotEnoughStarted)),
             ("ssu", Some(NotEnoughStarted)),
             ("sssd", None),
+            ("ssdo", Some(Unhealthy)),
         ] {
             assert_eq!(refusal(members, STRICT, add()), refused, "{members}");
             assert_eq!(refusal(members, LOOSE, add()), None, "{members}");
@@ -440,6 +466,14 @@ mod tests {
     }
 
     #[test]
+    fn observers_are_exempt_from_the_learner_limit_and_the_health_check() {
+        let mut new = member(9, "", true);
+        assert_eq!(refusal("sssoo", STRICT, Kind::Add(new.clone())), None);
+        new.is_observer = true;
+        assert_eq!(refusal("ssdlo", STRICT, Kind::Add(new)), None);
+    }
+
+    #[test]
     fn removing_a_voter_must_preserve_quorum() {
         for (members, id, refused) in [
             ("sss", 1, None),
@@ -451,6 +485,8 @@ mod tests {
             ("suu", 2, Some(NotEnoughStarted)),
             ("su", 2, None),
             ("ssl", 3, None),
+            ("ssdo", 4, None),
+            ("ssdo", 2, Some(Unhealthy)),
             ("sss", 4, Some(NotFound)),
         ] {
             let refusal = refusal(members, STRICT, Kind::Remove(id));
@@ -466,6 +502,7 @@ mod tests {
     fn only_a_caught_up_learner_is_promoted() {
         for (members, id, refused) in [
             ("sssl", 4, None),
+            ("ssso", 4, Some(MemberRefusal::IsObserver)),
             ("sssb", 4, Some(NotInSync)),
             ("sss", 3, Some(NotALearner)),
             ("sss", 4, Some(NotFound)),

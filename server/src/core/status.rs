@@ -17,7 +17,7 @@ pub struct RaftStatus {
     pub committed: u64,
     /// Index of the last applied entry.
     pub applied: u64,
-    /// Whether this member is a learner.
+    /// Whether this member is a learner that awaits promotion. An observer is not.
     pub is_learner: bool,
 }
 

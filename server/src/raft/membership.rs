@@ -121,6 +121,7 @@ fn next(current: &Membership, change: &Kind) -> Next {
             let node = PeerNode {
                 peer_urls: member.peer_ur_ls.clone(),
                 joins: !member.is_learner,
+                is_observer: member.is_observer,
             };
             nodes.insert(member.id, node);
         }
@@ -134,7 +135,7 @@ fn next(current: &Membership, change: &Kind) -> Next {
         Kind::Update(member) => {
             let node = PeerNode {
                 peer_urls: member.peer_ur_ls.clone(),
-                joins: nodes.get(&member.id).is_some_and(|node| node.joins),
+                ..nodes.remove(&member.id).unwrap_or_default()
             };
             return Next::Addresses(BTreeMap::from([(member.id, node)]));
         }

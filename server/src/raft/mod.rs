@@ -87,7 +87,7 @@ pub struct View {
     pub leader: u64,
     /// Whether this member is a candidate in `term`.
     pub campaigns: bool,
-    /// Whether this member is a learner.
+    /// Whether this member is a learner that awaits promotion. An observer is not.
     pub is_learner: bool,
     /// The commit index known to this member.
     pub committed: u64,
@@ -265,8 +265,13 @@ impl Raft {
         let nodes: BTreeMap<u64, PeerNode> = members
             .into_iter()
             .map(|(id, peer_urls)| {
-                let joins = false;
-                (id, PeerNode { peer_urls, joins })
+                (
+                    id,
+                    PeerNode {
+                        peer_urls,
+                        ..PeerNode::default()
+                    },
+                )
             })
             .collect();
         if self
@@ -427,7 +432,10 @@ impl Raft {
             leader,
             campaigns: m.state == ServerState::Candidate,
             is_learner: m.state == ServerState::Learner
-                && m.membership_config.membership().get_node(&m.id).is_some(),
+                && m.membership_config
+                    .membership()
+                    .get_node(&m.id)
+                    .is_some_and(|node| !node.is_observer),
             committed: m
                 .cluster_committed
                 .or(m.local_committed)

@@ -37,6 +37,8 @@ pub struct PeerNode {
     pub peer_urls: Vec<String>,
     /// See `log::Node`.
     pub joins: bool,
+    /// See `log::Node`.
+    pub is_observer: bool,
 }
 
 /// Completes a write by calling a function once. The apply loop delivers results, so only rejections matter here.
@@ -189,8 +191,12 @@ pub fn membership_to_proto(m: &Membership) -> log::Membership {
         nodes: m
             .nodes()
             .map(|(id, node)| {
-                let PeerNode { peer_urls, joins } = node.clone();
-                (*id, log::Node { peer_urls, joins })
+                let node = log::Node {
+                    peer_urls: node.peer_urls.clone(),
+                    joins: node.joins,
+                    is_observer: node.is_observer,
+                };
+                (*id, node)
             })
             .collect(),
     }
@@ -207,8 +213,12 @@ pub fn membership(m: &log::Membership) -> Membership {
         .nodes
         .iter()
         .map(|(id, node)| {
-            let log::Node { peer_urls, joins } = node.clone();
-            (*id, PeerNode { peer_urls, joins })
+            let node = PeerNode {
+                peer_urls: node.peer_urls.clone(),
+                joins: node.joins,
+                is_observer: node.is_observer,
+            };
+            (*id, node)
         })
         .collect();
     Membership::new(configs, nodes).unwrap_or_default()

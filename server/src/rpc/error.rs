@@ -155,6 +155,7 @@ pub enum RpcError {
     TooManyLearners,
     NotALearner,
     LearnerNotReady,
+    ObserverNotPromotable,
     // Failures that a retry may resolve.
     /// The call was rejected because the member has no leader.
     NoLeader,
@@ -539,6 +540,10 @@ impl RpcError {
                 FailedPrecondition,
                 "etcdserver: can only promote a learner member",
             ),
+            Self::ObserverNotPromotable => (
+                FailedPrecondition,
+                "baton: an observer cannot be promoted: remove it, then add it as a voting member",
+            ),
             Self::LearnerNotReady => (
                 FailedPrecondition,
                 "etcdserver: can only promote a learner member which is in sync with leader",
@@ -729,6 +734,7 @@ impl RpcError {
             | Self::TooManyLearners
             | Self::NotALearner
             | Self::LearnerNotReady
+            | Self::ObserverNotPromotable
             | Self::UserExists
             | Self::RoleExists
             | Self::RoleNotGranted
@@ -1011,6 +1017,7 @@ impl From<MembersError> for RpcError {
                 MemberRefusal::TooManyLearners => Self::TooManyLearners,
                 MemberRefusal::NotALearner => Self::NotALearner,
                 MemberRefusal::NotInSync => Self::LearnerNotReady,
+                MemberRefusal::IsObserver => Self::ObserverNotPromotable,
                 MemberRefusal::MembersTooOld => Self::MembersTooOld,
             },
         }

@@ -177,8 +177,13 @@ fn membership(cluster: &Bootstrap) -> Membership {
     let ids = cluster.members.iter().map(|member| member.id).collect();
     let nodes = cluster.members.iter().map(|member| {
         let peer_urls = member.peer_urls.clone();
-        let joins = false;
-        (member.id, Node { peer_urls, joins })
+        (
+            member.id,
+            Node {
+                peer_urls,
+                ..Node::default()
+            },
+        )
     });
     Membership {
         configs: vec![log::membership::Voters { ids }],

@@ -49,9 +49,13 @@ impl Members {
                     .configs
                     .iter()
                     .any(|voters| voters.ids.contains(id));
-            if is_new || member.peer_ur_ls != node.peer_urls || member.is_learner != is_learner {
+            let role = (is_learner, node.is_observer);
+            if is_new
+                || member.peer_ur_ls != node.peer_urls
+                || (member.is_learner, member.is_observer) != role
+            {
                 member.peer_ur_ls.clone_from(&node.peer_urls);
-                member.is_learner = is_learner;
+                (member.is_learner, member.is_observer) = role;
                 changed.push(self.row(*id));
             }
         }

@@ -197,6 +197,7 @@ async fn a_learner_is_repaired_from_a_single_voter() {
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec![cluster.another().peer_url()],
         is_learner: true,
+        is_observer: false,
     };
     let client = cluster.members[0].client();
     client.cluster().member_add(add).await.expect("a learner");

@@ -515,6 +515,7 @@ async fn added_and_updated_members_and_learners_keep_their_ids_and_roles() {
     let add = |url| pb::MemberAddRequest {
         peer_ur_ls: vec![url],
         is_learner: true,
+        is_observer: false,
     };
     let added = cluster.member_add(add("http://127.0.0.1:1".into())).await;
     let id = added.expect("a learner").into_inner().member.unwrap().id;

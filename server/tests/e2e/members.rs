@@ -24,6 +24,7 @@ async fn add(client: &Client, url: String, is_learner: bool) -> Result<u64, Stat
     let request = pb::MemberAddRequest {
         peer_ur_ls: vec![url],
         is_learner,
+        is_observer: false,
     };
     let response = client.cluster().member_add(request).await?.into_inner();
     let member = response.member.expect("the new member");

@@ -69,7 +69,8 @@ impl pb::cluster_server::Cluster for Cluster {
         let member = pb::Member {
             id: member_id(&peer_ur_ls, "", Some(unique)),
             peer_ur_ls,
-            is_learner: request.is_learner,
+            is_learner: request.is_learner || request.is_observer,
+            is_observer: request.is_observer,
             ..pb::Member::default()
         };
         let members = self.change(&caller, Kind::Add(member.clone())).await?;

@@ -84,7 +84,8 @@ async fn members(core: &Core) -> (Vec<pb::ClusterMember>, Vec<(u64, HealthReport
             id: *id,
             name: member.name.clone(),
             client_urls: member.client_ur_ls.clone(),
-            learner: member.is_learner,
+            learner: member.is_learner && !member.is_observer,
+            observer: member.is_observer,
             responding: *id == core.member_id(),
             version: Incarnation::strip(state.member_version(*id).unwrap_or_default()),
             ..pb::ClusterMember::default()
@@ -172,7 +173,12 @@ fn cluster_problems(
     };
     let mut found = Vec::new();
     if !overview.has_quorum {
-        let voters = || overview.members.iter().filter(|it| !it.learner);
+        let voters = || {
+            overview
+                .members
+                .iter()
+                .filter(|it| !it.learner && !it.observer)
+        };
         let (reachable, all) = (voters().filter(|it| it.reachable).count(), voters().count());
         let message = format!(
             "no quorum: member {:?} reaches {reachable} of {all} voting members, so its writes and linearizable reads fail",

@@ -73,10 +73,16 @@ pub(super) async fn apply_once(
 
 /// Returns entries that no quorum agreed to. As the only voter, the member commits them, along with its whole log.
 fn entries(member: u64, peer_urls: Vec<String>, safeguards: Safeguards) -> Vec<Payload> {
-    let joins = false;
     let alone = Membership {
         configs: vec![Voters { ids: vec![member] }],
-        nodes: [(member, Node { peer_urls, joins })].into(),
+        nodes: [(
+            member,
+            Node {
+                peer_urls,
+                ..Node::default()
+            },
+        )]
+        .into(),
     };
     let bump = BumpRevision {
         by: safeguards.bump_revision.cast_unsigned(),

@@ -152,8 +152,13 @@ impl Members {
         let voters = self.current.iter().filter(|(_, it)| !it.is_learner);
         let nodes = self.current.iter().map(|(id, member)| {
             let peer_urls = member.urls().to_vec();
-            let joins = false;
-            (*id, Node { peer_urls, joins })
+            (
+                *id,
+                Node {
+                    peer_urls,
+                    ..Node::default()
+                },
+            )
         });
         Membership {
             configs: vec![Voters {

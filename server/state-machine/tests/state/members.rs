@@ -9,7 +9,7 @@ use crate::world::{World, put};
 fn membership(voters: &[u64], learners: &[u64]) -> Membership {
     let node = |id: u64| Node {
         peer_urls: vec![format!("http://127.0.0.1:{id}")],
-        joins: false,
+        ..Node::default()
     };
     let members = voters.iter().chain(learners);
     Membership {

@@ -74,6 +74,7 @@ pub async fn many_keys(target: &mut Target, keys: u64) -> Result<Metrics> {
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec![added.peer_url()],
         is_learner: false,
+        is_observer: false,
     };
     let connection = Connection::open(&urls[0]).await?;
     let all = local_revision(&connection).await?;
