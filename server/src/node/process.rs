@@ -421,7 +421,8 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     // Keep serving clients until a new leader can take their requests, then let in-flight requests finish.
     member.node.hand_over().await;
     clients.begin_shutdown();
-    if *stop_requested.borrow() && !*differs.borrow() && member.node.core().voters().len() > 1 {
+    let is_only_voter = member.node.core().voters() == [member.node.core().member_id()];
+    if *stop_requested.borrow() && !*differs.borrow() && !is_only_voter {
         drain(&handlers.limiter).await;
     }
     services.begin_shutdown();

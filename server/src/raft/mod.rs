@@ -195,7 +195,7 @@ impl Raft {
         // The log is purged up to the snapshot, so the store must be durable. A killed process may have left it unsynced.
         apply_loop.store.sync()?;
         let heartbeat_interval = options.heartbeat_interval;
-        let timers = Timers::new(heartbeat_interval, options.election_timeout);
+        let timers = Arc::new(Timers::new(heartbeat_interval, options.election_timeout));
         let sending = Arc::default();
         let (spans, span_ends) = log_limit::Spans::new(options.quota_bytes);
         let (purges, purge_index) = watch::channel(0);
@@ -213,6 +213,7 @@ impl Raft {
             sending,
             purge_index,
             log: log.downgrade(),
+            timers: Arc::clone(&timers),
         };
         let seed = options.seed;
         let weak_log = log.downgrade();
@@ -228,7 +229,7 @@ impl Raft {
             inner,
             member_id,
             heartbeat_interval,
-            timers: Arc::new(timers),
+            timers,
             seed,
             apply_loop,
             log: weak_log,

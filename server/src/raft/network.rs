@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use super::has_entry;
 use super::snapshot::{self, SnapshotData};
+use super::timers::Timers;
 use super::types::{
     AppendRequest, AppendResult, LogId, PeerNode, TypeConfig, Vote, VoteRequest, VoteResponse,
     append_result, append_to_proto, log_id, vote, vote_request_to_proto, vote_response,
@@ -60,6 +61,7 @@ pub struct Network {
     /// Index up to which the [size limit](super::log_limit) purges the log.
     pub purge_index: watch::Receiver<u64>,
     pub log: WeakLog,
+    pub timers: Arc<Timers>,
 }
 
 impl Network {
@@ -70,6 +72,8 @@ impl Network {
         Connection {
             member_id: self.member_id,
             target,
+            is_observer: node.is_observer,
+            timers: Arc::clone(&self.timers),
             peers: self.peers.clone(),
             sending: self.sending.clone(),
             purge_index,
@@ -126,6 +130,8 @@ enum Appends {
 pub struct Connection {
     member_id: u64,
     target: u64,
+    is_observer: bool,
+    timers: Arc<Timers>,
     peers: Peers,
     sending: Arc<RwLock<()>>,
     purge_index: watch::Receiver<u64>,
@@ -176,6 +182,10 @@ impl Connection {
         request: AppendRequest,
         option: &RPCOption,
     ) -> Result<AppendResult, RPCError<TypeConfig>> {
+        // A heartbeat would keep the observer's clients from failing over, and its response cannot restore quorum.
+        if self.is_observer && self.timers.has_lost_quorum() {
+            return Err(unreachable("this leader has lost quorum"));
+        }
         let question = call::Question::Append(append_to_proto(request));
         let answer = self.ask(question, option, RPCTypes::AppendEntries).await;
         if answer.is_err() {

@@ -201,4 +201,10 @@ mod tests {
         assert!(!is_followed_by(&leads(3), 1, None));
         assert!(is_followed_by(&leads(1), 1, None));
     }
+
+    #[test]
+    fn a_requester_that_is_not_a_voter_does_not_count_towards_quorum() {
+        let observer = ReadRequester { id: 4, term: 7 };
+        assert!(!is_followed_by(&leads(3), 1, Some(observer)));
+    }
 }

@@ -1,5 +1,7 @@
 //! Membership changes: adding, removing and replacing members of a running cluster.
 
+mod observers;
+
 use std::convert::Infallible;
 use std::time::Duration;
 

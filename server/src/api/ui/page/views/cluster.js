@@ -51,6 +51,13 @@ function statusOf(member) {
     return poll(`status ${member.id}`, fetch, { seconds: 3, optional: true })
 }
 
+/** @param {pb.ClusterMember} member */
+function role(member) {
+    if (member.leader) return badge("info", "Leader")
+    if (member.observer) return "Observer"
+    return member.learner ? "Learner" : "Follower"
+}
+
 /** @param {pb.ClusterMember[]} members */
 function memberTable(members) {
     /** @param {pb.ClusterMember} member */
@@ -72,7 +79,7 @@ function memberTable(members) {
             class: "name",
             cell: member => [escapeText(member.name) || hex(member.id), member.responding && detail("Serves this page")],
         },
-        { title: "Role", cell: member => (member.leader ? badge("info", "Leader") : member.learner ? "Learner" : "Follower") },
+        { title: "Role", cell: role },
         {
             title: "Status",
             cell: member => (member.reachable ? badge("good", "Up") : badge("bad", member.name ? "Unreachable" : "Not started")),
