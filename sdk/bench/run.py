@@ -6,29 +6,30 @@ import json
 import math
 import os
 import platform
-import shutil
-import signal
-import socket
 import subprocess
 import sys
-import tempfile
-import time
-import urllib.request
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
-from pathlib import Path
 from statistics import median
-from typing import Any
 
-HERE = Path(__file__).resolve().parent
-BUILD = HERE / "build"
+from harness import (
+    BUILD,
+    HERE,
+    JAVA,
+    PYTHON,
+    BenchmarkError,
+    executable,
+    positive,
+    require_built,
+    run_main,
+    running,
+    version,
+    with_range,
+)
+from servers import start_cluster, status
+
 OPERATIONS = ("lock", "unlock")
-
-# Removes the variables that would override the defaults of a server or a client.
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("BATON", "ETCD"))}
-ENVIRONMENT["PYTHONPATH"] = f"{HERE.parent}/python/src:{BUILD}/python"
-LOOPBACK = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 @dataclass(frozen=True)
@@ -40,74 +41,16 @@ class Language:
 
 
 LANGUAGES = {
-    "python": Language("Python", "grpcio, lock service", 500, [f"{BUILD}/python/bin/python", f"{HERE}/python/latency.py"]),
-    "go": Language("Go", "`concurrency.Mutex`", 500, [f"{BUILD}/go/latency"]),
+    "python": Language("Python", "grpcio, lock service", 500, [PYTHON, f"{HERE}/python/latency.py"]),
+    "go": Language("Go", "`concurrency.Mutex`", 500, [f"{BUILD}/go/client", "latency"]),
     "typescript": Language("TypeScript", "`etcd3`", 3000, ["node", f"{HERE}/typescript/latency.mjs"]),
     # HotSpot's optimizing compiler takes a method after 5,000 invocations.
-    "java": Language("Java", "jetcd", 10000, ["java", "-cp", f"{BUILD}/java/classes:{BUILD}/java/lib/*", "Latency"]),
+    "java": Language("Java", "jetcd", 10000, [*JAVA, "Latency"]),
 }
 
 # A batch maps each operation to its latencies in milliseconds.
 Batch = dict[str, list[float]]
 Rounds = list[Batch]
-
-
-class BenchmarkError(Exception):
-    """A failure that invalidates the run."""
-
-
-@contextmanager
-def running(command: Sequence[str], **streams: Any) -> Iterator[subprocess.Popen[str]]:
-    with subprocess.Popen(command, env=ENVIRONMENT, text=True, **streams) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def status(url: str) -> Any:
-    with LOOPBACK.open(f"{url}/v3/maintenance/status", data=b"{}", timeout=10) as response:
-        return json.load(response)
-
-
-def free_urls(count: int) -> list[str]:
-    with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"http://127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
-
-
-def start_cluster(stack: ExitStack, program: str, directory: Path) -> str:
-    """Starts three members with default settings, and returns the leader's client URL."""
-    directory.mkdir()
-    urls = free_urls(6)
-    clients, peers = urls[:3], urls[3:]
-    log = directory / "log"
-    output = stack.enter_context(log.open("a"))
-    members = []
-    for number, (client, peer) in enumerate(zip(clients, peers, strict=True)):
-        flags = {
-            "name": f"m{number}",
-            "data-dir": f"{directory}/m{number}",
-            "listen-client-urls": client,
-            "advertise-client-urls": client,
-            "listen-peer-urls": peer,
-            "initial-advertise-peer-urls": peer,
-            "initial-cluster": ",".join(f"m{n}={url}" for n, url in enumerate(peers)),
-        }
-        command = [program, *(f"--{name}={value}" for name, value in flags.items())]
-        members.append(stack.enter_context(running(command, stdout=output, stderr=output)))
-
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline and all(member.poll() is None for member in members):
-        time.sleep(0.1)
-        try:
-            statuses = {url: status(url) for url in clients}
-        except OSError:
-            continue
-        for url, member in statuses.items():
-            if all(other.get("leader") == member["header"]["member_id"] for other in statuses.values()):
-                return url
-    raise BenchmarkError(f"{program} did not form a cluster. The server log ends with:\n{log.read_text()[-2000:]}")
 
 
 def run_cycles(label: str, client: subprocess.Popen[str], cycles: int) -> Batch:
@@ -152,10 +95,6 @@ def measure(name: str, leaders: dict[str, str], options: argparse.Namespace) -> 
         return results
 
 
-def with_range(value: float, per_round: list[float]) -> str:
-    return f"{value:.2f} ({min(per_round):.2f}-{max(per_round):.2f})"
-
-
 def summarize(results: dict[str, Rounds], operation: str) -> list[str]:
     """Returns the table cells: median and p99 of each system, then the ratio of the medians."""
     cells: list[str] = []
@@ -167,11 +106,6 @@ def summarize(results: dict[str, Rounds], operation: str) -> list[str]:
         cells += with_range(overall[system], per_round[system]), f"{samples[math.ceil(0.99 * len(samples)) - 1]:.2f}"
     ratios = [etcd / baton for etcd, baton in zip(per_round["etcd"], per_round["baton"], strict=True)]
     return [*cells, with_range(overall["etcd"] / overall["baton"], ratios)]
-
-
-def version(program: str, *fields: str) -> str:
-    lines = subprocess.check_output([program, "--version"], env=ENVIRONMENT, text=True).splitlines()
-    return "; ".join(line for line in lines if line.startswith(fields))
 
 
 def report(results: dict[str, dict[str, Rounds]], options: argparse.Namespace) -> None:
@@ -191,18 +125,6 @@ def report(results: dict[str, dict[str, Rounds]], options: argparse.Namespace) -
     print(f"- {platform.system()} {platform.machine()}, {os.cpu_count()} CPUs")
 
 
-def executable(text: str) -> str:
-    if path := shutil.which(text):
-        return path
-    raise argparse.ArgumentTypeError(f"{text!r} is not an executable file")
-
-
-def positive(text: str) -> int:
-    if text.isdecimal() and int(text) > 0:
-        return int(text)
-    raise argparse.ArgumentTypeError(f"{text!r} is not a positive integer")
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--batond", type=executable, required=True, metavar="PATH", help="a release build of batond")
@@ -213,22 +135,14 @@ def main() -> None:
     parser.add_argument("--language", choices=LANGUAGES, action="append", help="may be repeated (default: all)")
     options = parser.parse_args()
     names = options.language or list(LANGUAGES)
-    for name in names:
-        if not (BUILD / name / "versions").exists():
-            raise BenchmarkError(f"the {name} client is not built: run {HERE / 'prepare'}")
+    require_built(names)
 
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     with ExitStack() as stack:
-        # Not the system's temporary directory, which may be a tmpfs where fsync costs nothing.
-        data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="data-", dir=BUILD)))
         programs = {"baton": options.batond, "etcd": options.etcd}
-        leaders = {system: start_cluster(stack, program, data / system) for system, program in programs.items()}
+        leaders = {system: start_cluster(stack, program).url for system, program in programs.items()}
         results = {name: measure(name, leaders, options) for name in names}
     report(results, options)
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except BenchmarkError as error:
-        sys.exit(f"error: {error}")
+    run_main(main)

@@ -7,13 +7,15 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-func init() { systems["etcd"] = etcdLock }
+func init() { locks["etcd"] = etcdLocks }
 
-func etcdLock(url, name string) lockFunc {
+func etcdLocks(url string) lockFactory {
 	client, err := clientv3.NewFromURL(url)
 	check(err)
 	session, err := concurrency.NewSession(client, concurrency.WithTTL(ttlSeconds))
 	check(err)
-	mutex := concurrency.NewMutex(session, name)
-	return func(ctx context.Context) (unlockFunc, error) { return mutex.Unlock, mutex.Lock(ctx) }
+	return func(name string) lockFunc {
+		mutex := concurrency.NewMutex(session, name)
+		return func(ctx context.Context) (unlockFunc, error) { return mutex.Unlock, mutex.Lock(ctx) }
+	}
 }

@@ -1,4 +1,4 @@
-// Latency times lock and unlock: latency baton|etcd URL NAME. ../README.md describes the input and output.
+// Client runs one of the benchmarks: client latency|load SYSTEM URL NAME. ../README.md describes the input and output.
 package main
 
 import (
@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"log"
 	"os"
+	"runtime/pprof"
 	"strconv"
 	"time"
 
@@ -16,22 +17,25 @@ import (
 const ttlSeconds = 60
 
 type (
-	unlockFunc func(context.Context) error
-	lockFunc   func(context.Context) (unlockFunc, error)
+	unlockFunc  func(context.Context) error
+	lockFunc    func(context.Context) (unlockFunc, error)
+	lockFactory func(name string) lockFunc
 )
 
 // etcd.go adds its own entry, so that this file can be vetted without compiling gRPC.
-var systems = map[string]func(url, name string) lockFunc{"baton": batonLock}
+var locks = map[string]func(url string) lockFactory{"baton": batonLocks}
 
-func batonLock(url, name string) lockFunc {
+func batonLocks(url string) lockFactory {
 	client, err := baton.New(baton.Options{Endpoints: []string{url}, TTL: ttlSeconds * time.Second})
 	check(err)
-	return func(ctx context.Context) (unlockFunc, error) {
-		hold, err := client.Lock(ctx, name)
-		if err != nil {
-			return nil, err
+	return func(name string) lockFunc {
+		return func(ctx context.Context) (unlockFunc, error) {
+			hold, err := client.Lock(ctx, name)
+			if err != nil {
+				return nil, err
+			}
+			return hold.Release, nil
 		}
-		return hold.Release, nil
 	}
 }
 
@@ -42,8 +46,19 @@ func check(err error) {
 }
 
 func main() {
+	if path := os.Getenv("CPUPROFILE"); path != "" {
+		file, err := os.Create(path)
+		check(err)
+		check(pprof.StartCPUProfile(file))
+		defer pprof.StopCPUProfile()
+	}
+	benchmarks := map[string]func(system, url, name string){"latency": latency, "load": load}
+	benchmarks[os.Args[1]](os.Args[2], os.Args[3], os.Args[4])
+}
+
+func latency(system, url, name string) {
 	ctx := context.Background()
-	lock := systems[os.Args[1]](os.Args[2], os.Args[3])
+	lock := locks[system](url)(name)
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		cycles, err := strconv.Atoi(input.Text())
 		check(err)

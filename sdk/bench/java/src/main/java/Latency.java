@@ -1,43 +1,13 @@
-import baton.Client;
-import baton.DistributedLock;
-import io.etcd.jetcd.ByteSequence;
-import io.etcd.jetcd.Lock;
-import io.etcd.jetcd.support.Observers;
-import java.nio.charset.StandardCharsets;
-import java.time.Duration;
 import java.util.Arrays;
 import java.util.Scanner;
 import java.util.concurrent.Callable;
 
 /** Times lock and unlock: Latency baton|etcd URL NAME. The benchmark's README describes the input and output. */
 final class Latency {
-    private static final int TTL_SECONDS = 60;
-
     private Latency() {}
 
-    private static Callable<AutoCloseable> batonLock(String url, String name) {
-        Client client = Client.builder()
-                .endpoints(url)
-                .ttl(Duration.ofSeconds(TTL_SECONDS))
-                .build();
-        DistributedLock lock = client.lock(name);
-        return lock::acquire;
-    }
-
-    private static Callable<AutoCloseable> etcdLock(String url, String name) throws Exception {
-        var client = io.etcd.jetcd.Client.builder().endpoints(url).build();
-        long lease = client.getLeaseClient().grant(TTL_SECONDS).get().getID();
-        client.getLeaseClient().keepAlive(lease, Observers.observer(response -> {}));
-        Lock locks = client.getLockClient();
-        ByteSequence bytes = ByteSequence.from(name, StandardCharsets.UTF_8);
-        return () -> {
-            ByteSequence key = locks.lock(bytes, lease).get().getKey();
-            return () -> locks.unlock(key).get();
-        };
-    }
-
     private static void measure(String system, String url, String name) throws Exception {
-        Callable<AutoCloseable> lock = system.equals("baton") ? batonLock(url, name) : etcdLock(url, name);
+        Callable<AutoCloseable> lock = Locks.connect(system, url).apply(name);
         Scanner input = new Scanner(System.in);
         while (input.hasNextInt()) {
             long[] nanoseconds = new long[2 * input.nextInt()];
