@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::connection::{Connector, Dialer, Raw, connector};
 use crate::core::{Core, RequestPolicy, call};
+use crate::counters::CounterApi;
 use crate::endpoints::Endpoints;
 use crate::jobs::JobApi;
 use crate::mailbox::Mailbox;
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     /// Channel to the lease renewal task, which is spawned on first use.
     renewals: Mutex<Option<mpsc::UnboundedSender<renewals::RenewalRequest>>>,
     pub(crate) job_api: Mutex<JobApi>,
+    pub(crate) counter_api: Mutex<CounterApi>,
 }
 
 /// A client for a Baton or etcd cluster. Cloning is cheap, and clones share their connections, streams and auth token.
@@ -184,6 +186,7 @@ impl Client {
                 next_watch: AtomicU64::new(0),
                 renewals: Mutex::new(None),
                 job_api: Mutex::default(),
+                counter_api: Mutex::default(),
             }),
             namespace,
         }

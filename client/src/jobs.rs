@@ -17,7 +17,7 @@ use crate::simulation::chance;
 use crate::{Client, Error, Refusal};
 
 /// How long a cluster is assumed to lack the RPCs before it is probed again, because it may have been upgraded.
-const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
 const UNRESPONSIVE: &str = "the endpoint stopped responding";
 
@@ -58,7 +58,7 @@ impl RequestId {
         }
     }
 
-    fn attach<T>(&self, message: T) -> Request<T> {
+    pub(crate) fn attach<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let key = MetadataKey::from_static("baton-request-id");
         request.metadata_mut().insert(key, self.value.clone());
@@ -66,7 +66,7 @@ impl RequestId {
     }
 }
 
-fn service(via: Raw) -> BatonClient<Raw> {
+pub(crate) fn service(via: Raw) -> BatonClient<Raw> {
     BatonClient::new(via).max_decoding_message_size(usize::MAX)
 }
 
@@ -124,17 +124,21 @@ impl Client {
         if matches!(*self.shared.job_api.lock(), JobApi::WithOptions) {
             return Ok(true);
         }
+        let is_present = self.has_capability("job-options").await?;
+        if is_present {
+            *self.shared.job_api.lock() = JobApi::WithOptions;
+        }
+        Ok(is_present)
+    }
+
+    pub(crate) async fn has_capability(&self, feature: &str) -> Result<bool, Error> {
         let (request, policy) = (v1::GetCapabilitiesRequest {}, self.policy(Rpc::Range));
         let features = match call!(self, policy, BatonClient.get_capabilities(request)) {
             Ok(capabilities) => capabilities.features,
             Err(Error::Refused(refusal)) if !refusal.is_rate_limited() => Vec::new(),
             Err(error) => return Err(error),
         };
-        let is_present = features.iter().any(|name| name == "job-options");
-        if is_present {
-            *self.shared.job_api.lock() = JobApi::WithOptions;
-        }
-        Ok(is_present)
+        Ok(features.iter().any(|name| name == feature))
     }
 
     /// Acknowledges jobs and claims the next ones in one commit. A request that waits for a job does not time out while an
@@ -287,7 +291,7 @@ impl Client {
     }
 
     /// Limits the first attempt like that of a read, so that a retry at another endpoint arrives while `id` is remembered.
-    fn job_policy(&self, id: &RequestId) -> RequestPolicy {
+    pub(crate) fn job_policy(&self, id: &RequestId) -> RequestPolicy {
         let core = &self.shared.core;
         let mut policy = self.policy(Rpc::Put);
         if !id.is_used.swap(true, Ordering::Relaxed) && core.endpoints.count() > 1 {

@@ -30,7 +30,7 @@
 //!
 //! # Endpoints
 //! A client keeps one connection to each endpoint that it uses. It starts with a random endpoint and stays there as long as
-//! that endpoint responds. It fails over to the next one if the endpoint is unreachable, does not respond to a read within
+//! that endpoint responds. It fails over to a random one if the endpoint is unreachable, does not respond to a read within
 //! [`Options::attempt_timeout`], or reports that it has no leader. A failed endpoint is skipped for a backoff period that grows
 //! from 25 ms to 1 s (with jitter), so a dead endpoint is not tried first every time.
 //!
@@ -88,6 +88,7 @@ mod client;
 mod cluster;
 mod connection;
 mod core;
+mod counters;
 mod endpoints;
 mod error;
 mod guards;

@@ -2,19 +2,26 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-use baton_client::{Get, Txn};
+use baton_client::{Code, Error as ClientError, Get, Outcome, RequestId, Txn, v1};
 use baton_recipes_core::counter::{self, CounterError};
 use baton_recipes_core::txn::or_get;
 use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
+use parking_lot::Mutex as Lock;
 use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep_until};
 
 use crate::contention::Contention;
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::task::run_detached;
 use crate::{Error, Session};
+
+/// How long an addition with an unknown outcome is retried. A busy cluster may forget its request ID after a minute, and would then
+/// apply a retry again.
+const RETRY_WINDOW: Duration = Duration::from_secs(50);
 
 /// A distributed atomic counter. Each addition is applied exactly once, even if requests or responses are lost.
 ///
@@ -27,8 +34,9 @@ pub struct Counter {
 #[derive(Debug)]
 struct Inner {
     session: Session,
+    name: String,
     key: Bytes,
-    /// Serializes this process's additions, so that only other processes can cause a conflict.
+    /// Serializes this process's compare-and-swaps, so that only other processes can cause a conflict.
     turn: Mutex<()>,
     lanes: Lanes,
 }
@@ -43,6 +51,7 @@ impl Session {
         Ok(Counter {
             inner: Arc::new(Inner {
                 session: self.clone(),
+                name: name.as_ref().to_owned(),
                 key: counter::key(name.as_ref()),
                 turn: Mutex::new(()),
                 lanes: Lanes::default(),
@@ -82,7 +91,7 @@ impl Counter {
             .client()
             .get(Get::key(&self.inner.key))
             .await?;
-        counter::value(response.kvs.first()).map_err(|error| self.inner.invalid(error, 0))
+        counter::value(response.kvs.first()).map_err(|error| self.inner.invalid(error))
     }
 
     /// Adds `much` to the counter and returns the new value, `sum`. For ID allocation, the call reserves the half-open range
@@ -93,7 +102,7 @@ impl Counter {
     /// # Errors
     /// [`Error::Invalid`] if the counter would overflow or holds a non-integer value; [`Error::Lost`] if the session had ended;
     /// [`Error::Client`] if the server rejects the request or, with an unknown outcome, if the session ended before a response
-    /// arrived.
+    /// arrived. On Baton, the outcome also stays unknown if a lost response cannot be recovered within 50 seconds.
     pub async fn add(&self, much: i64) -> Result<i64, Error> {
         let inner = self.inner.clone();
         run_detached(async move { inner.add(much).await }).await
@@ -101,18 +110,73 @@ impl Counter {
 }
 
 impl Inner {
-    fn invalid(&self, error: CounterError, delta: i64) -> Error {
+    fn invalid(&self, error: CounterError) -> Error {
         Error::Invalid(match error {
             CounterError::NotAnInteger(value) => format!(
                 "counter key {:?} holds the non-integer value {:?}, written by another client",
                 String::from_utf8_lossy(&self.key),
                 String::from_utf8_lossy(&value)
             ),
-            CounterError::Overflow => format!("adding {delta} would overflow the counter"),
+            CounterError::Overflow(delta) => format!("adding {delta} would overflow the counter"),
         })
     }
 
     async fn add(&self, much: i64) -> Result<i64, Error> {
+        let session = self.session.shared();
+        let probe = || async { Ok(session.client.has_counter_additions().await) };
+        // The RPC treats adding 0 as a read, which would not create the key.
+        if much != 0
+            && session.retry("probe for the counter RPC", probe).await?
+            && let Some(sum) = self.add_on_server(much).await?
+        {
+            return Ok(sum);
+        }
+        self.compare_and_swap(much).await
+    }
+
+    /// Adds in one commit. Returns `None` if the call had no effect and the compare-and-swap must decide, so that the accepted names
+    /// and the errors are the same on every server.
+    async fn add_on_server(&self, much: i64) -> Result<Option<i64>, Error> {
+        let (session, id) = (self.session.shared(), RequestId::random());
+        let request = v1::CountRequest {
+            counter: self.name.clone(),
+            add: much,
+        };
+        // The start of the first attempt that may have taken effect.
+        let in_doubt_since = Lock::new(None);
+        let attempt = || async {
+            let earlier = *in_doubt_since.lock();
+            let since = *in_doubt_since.lock().get_or_insert_with(Instant::now);
+            let result = tokio::select! {
+                biased;
+                () = sleep_until(since + RETRY_WINDOW) => {
+                    return Err(ClientError::Invalid(format!("no response within {RETRY_WINDOW:?}")));
+                }
+                result = session.client.add_to_counter(&request, &id) => result,
+            };
+            if matches!(&result, Err(error) if error.outcome() == Outcome::NotDone) {
+                *in_doubt_since.lock() = earlier;
+            }
+            result
+        };
+        match session.retry("add to counter", attempt).await {
+            Ok(response) => Ok(Some(response.value)),
+            Err(error) if in_doubt_since.lock().is_some() => {
+                let reason = format!("the addition was sent, but not confirmed: {error}");
+                Err(ClientError::Unknown { reason }.into())
+            }
+            Err(Error::Client(ClientError::Refused(refusal))) => match refusal.code {
+                Code::OutOfRange
+                | Code::FailedPrecondition
+                | Code::InvalidArgument
+                | Code::Unimplemented => Ok(None),
+                _ => Err(ClientError::Refused(refusal).into()),
+            },
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn compare_and_swap(&self, much: i64) -> Result<i64, Error> {
         let _turn = self.turn.lock().await;
         let session = self.session.shared();
         let read = || session.client.get(Get::key(&self.key));
@@ -120,7 +184,7 @@ impl Inner {
         let mut found = session.retry("read counter", read).await?.kvs.pop();
         loop {
             let added = counter::add(&self.key, found.as_ref(), much);
-            let (sum, request) = added.map_err(|error| self.invalid(error, much))?;
+            let (sum, request) = added.map_err(|error| self.invalid(error))?;
             let txn = Txn {
                 request: or_get(request, &self.key),
             };

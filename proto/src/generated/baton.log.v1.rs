@@ -25,7 +25,7 @@ pub struct Command {
     pub uses_reserve: bool,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42, 43"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -125,6 +125,9 @@ pub mod command {
         /// Since level 14.
         #[prost(message, tag = "42")]
         BindSession(super::BindSession),
+        /// Since level 15.
+        #[prost(message, tag = "43")]
+        AddToCounter(super::AddToCounter),
     }
 }
 /// The client on whose behalf a command is proposed.
@@ -290,6 +293,14 @@ pub struct QuotaLimits {
     pub rate: u32,
     #[prost(uint32, tag = "4")]
     pub burst: u32,
+}
+/// Adds to a counter. The state machine computes the sum, so additions never conflict.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddToCounter {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(int64, tag = "2")]
+    pub delta: i64,
 }
 /// Pushes or finishes jobs of one queue, and then claims jobs. The state machine chooses the jobs, so claims never conflict.
 #[derive(Clone, PartialEq, ::prost::Message)]

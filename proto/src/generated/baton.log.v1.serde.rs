@@ -114,6 +114,122 @@ impl<'de> serde::Deserialize<'de> for AddGuard {
         deserializer.deserialize_struct("baton.log.v1.AddGuard", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for AddToCounter {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.key.is_empty() {
+            len += 1;
+        }
+        if self.delta != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.AddToCounter", len)?;
+        if !self.key.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("key", pbjson::private::base64::encode(&self.key).as_str())?;
+        }
+        if self.delta != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("delta", ToString::to_string(&self.delta).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for AddToCounter {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "key",
+            "delta",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Key,
+            Delta,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "key" => Ok(GeneratedField::Key),
+                            "delta" => Ok(GeneratedField::Delta),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = AddToCounter;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.AddToCounter")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<AddToCounter, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut key__ = None;
+                let mut delta__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Key => {
+                            if key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("key"));
+                            }
+                            key__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Delta => {
+                            if delta__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("delta"));
+                            }
+                            delta__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(AddToCounter {
+                    key: key__.unwrap_or_default(),
+                    delta: delta__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.AddToCounter", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for AssignToken {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -1038,6 +1154,9 @@ impl serde::Serialize for Command {
                 command::Op::BindSession(v) => {
                     struct_ser.serialize_field("bindSession", v)?;
                 }
+                command::Op::AddToCounter(v) => {
+                    struct_ser.serialize_field("addToCounter", v)?;
+                }
             }
         }
         struct_ser.end()
@@ -1123,6 +1242,8 @@ impl<'de> serde::Deserialize<'de> for Command {
             "queueStep",
             "bind_session",
             "bindSession",
+            "add_to_counter",
+            "addToCounter",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -1169,6 +1290,7 @@ impl<'de> serde::Deserialize<'de> for Command {
             RemoveQuota,
             QueueStep,
             BindSession,
+            AddToCounter,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -1232,6 +1354,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "removeQuota" | "remove_quota" => Ok(GeneratedField::RemoveQuota),
                             "queueStep" | "queue_step" => Ok(GeneratedField::QueueStep),
                             "bindSession" | "bind_session" => Ok(GeneratedField::BindSession),
+                            "addToCounter" | "add_to_counter" => Ok(GeneratedField::AddToCounter),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -1554,6 +1677,13 @@ impl<'de> serde::Deserialize<'de> for Command {
                                 return Err(serde::de::Error::duplicate_field("bindSession"));
                             }
                             op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::BindSession)
+;
+                        }
+                        GeneratedField::AddToCounter => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("addToCounter"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::AddToCounter)
 ;
                         }
                     }

@@ -1,4 +1,6 @@
-//! Counters and sequences: a decimal `i64` in `baton.recipes/counter/<name>`, updated by compare-and-swap.
+//! Counters and sequences: a decimal `i64` in `baton.recipes/counter/<name>`.
+//!
+//! The state machine applies [`sum`], so changing that rule needs a new feature level.
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::mvccpb::KeyValue;
@@ -14,8 +16,8 @@ pub const PREFIX: &str = "baton.recipes/counter/";
 pub enum CounterError {
     /// The key holds this value, which is not an integer.
     NotAnInteger(Bytes),
-    /// The sum does not fit in an `i64`.
-    Overflow,
+    /// Adding this amount would overflow an `i64`.
+    Overflow(i64),
 }
 
 /// Returns the key of a counter.
@@ -28,9 +30,20 @@ pub fn key(name: &str) -> Bytes {
 /// # Errors
 /// [`CounterError::NotAnInteger`].
 pub fn value(stored: Option<&KeyValue>) -> Result<i64, CounterError> {
-    stored.map_or(Ok(0), |kv| {
-        parse_decimal(&kv.value).ok_or_else(|| CounterError::NotAnInteger(kv.value.clone()))
-    })
+    sum(stored.map(|kv| &kv.value[..]), 0)
+}
+
+/// Returns the value of a counter after adding `delta`. `stored` is the value of its key, if the key exists.
+///
+/// # Errors
+/// See [`CounterError`].
+pub fn sum(stored: Option<&[u8]>, delta: i64) -> Result<i64, CounterError> {
+    let value: i64 = stored.map_or(Ok(0), |text| {
+        parse_decimal(text).ok_or_else(|| CounterError::NotAnInteger(Bytes::copy_from_slice(text)))
+    })?;
+    value
+        .checked_add(delta)
+        .ok_or(CounterError::Overflow(delta))
 }
 
 /// Returns the sum, and the transaction that stores it if the counter is still `stored`. Success reserves the IDs
@@ -43,9 +56,7 @@ pub fn add(
     stored: Option<&KeyValue>,
     delta: i64,
 ) -> Result<(i64, TxnRequest), CounterError> {
-    let sum = value(stored)?
-        .checked_add(delta)
-        .ok_or(CounterError::Overflow)?;
+    let sum = sum(stored.map(|kv| &kv.value[..]), delta)?;
     let revision = stored.map_or(0, |kv| kv.mod_revision);
     Ok((
         sum,

@@ -9,14 +9,32 @@ use baton_client::Outcome;
 use baton_recipes::{CountdownLatch, Error, Session};
 use baton_test_cluster::grpc_proxy::Action;
 
-use crate::support::{Server, on_both, puts};
+use crate::server_pool::run_test;
+use crate::support::{Server, baton, on_both, puts};
+
+/// Whether a call adds to a counter, with Baton's RPC or with a compare-and-swap.
+fn adds(path: &str, message: &[u8]) -> bool {
+    path.ends_with("/Count") || puts(path, message, "baton.recipes/counter/")
+}
+
+#[test]
+fn a_contended_addition_takes_one_request() {
+    run_test(baton(), async |server| {
+        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
+        let counters = [(); 12].map(|()| session.counter("c").unwrap());
+        let requests = proxy.count(adds);
+        let additions = counters.iter().map(|counter| counter.add(1));
+        futures_util::future::try_join_all(additions).await.unwrap();
+        assert_eq!(requests.load(Ordering::SeqCst), counters.len());
+    });
+}
 
 on_both! {
     async fn an_addition_in_flight_when_the_session_ends_has_an_unknown_outcome(server: Server) {
         const ALL: &str = "baton.recipes/counter/";
         let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
         let counter = session.counter("c").unwrap();
-        proxy.always(Action::Delay(Duration::from_secs(600)), |path, message| puts(path, message, ALL));
+        proxy.always(Action::Delay(Duration::from_secs(600)), adds);
         let adding = tokio::spawn(async move { counter.add(1).await });
         server.wait_for_count(ALL, 1).await;
         session.close().await.unwrap();
@@ -37,7 +55,7 @@ on_both! {
         let (proxy, client) = server.proxy().await;
         let puts_seen = AtomicUsize::new(0);
         proxy.rule(move |path, message| {
-            if !puts(path, message, "baton.recipes/counter/") {
+            if !adds(path, message) {
                 return Action::Pass;
             }
             match puts_seen.fetch_add(1, Ordering::Relaxed) % 5 {

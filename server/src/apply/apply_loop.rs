@@ -185,7 +185,7 @@ impl ApplyTimes {
         let (op, by_success) = match command.op {
             Some(Op::Put(_)) => ("Put", &self.puts),
             Some(Op::DeleteRange(_)) => ("DeleteRange", &self.deletes),
-            Some(Op::Txn(_) | Op::QueueStep(_)) => ("Txn", &self.txns),
+            Some(Op::Txn(_) | Op::QueueStep(_) | Op::AddToCounter(_)) => ("Txn", &self.txns),
             Some(Op::Compact(_)) => ("Compaction", &self.compactions),
             Some(Op::LeaseGrant(_)) => ("LeaseGrant", &self.grants),
             Some(Op::LeaseRevoke(_)) => ("LeaseRevoke", &self.revocations),

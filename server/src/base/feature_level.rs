@@ -127,6 +127,7 @@ pub fn needed_by(op: &Op) -> u32 {
         Op::QueueStep(step) if step.has_job_options => WITH_JOB_OPTIONS,
         Op::QueueStep(_) => WITH_QUEUE_STEPS,
         Op::BindSession(_) => WITH_SESSION_BINDINGS,
+        Op::AddToCounter(_) => WITH_COUNTER_ADDITIONS,
     }
 }
 

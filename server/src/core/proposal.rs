@@ -3,9 +3,11 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
-    AddGuard, AssignToken, BeginStateHash, BindSession, DataDiffers, EndLeases, Expire, GrantLease,
-    KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota, V2Expire,
+    AddGuard, AddToCounter, AssignToken, BeginStateHash, BindSession, DataDiffers, EndLeases,
+    Expire, GrantLease, KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota,
+    V2Expire,
 };
+use baton_proto::v1::CountResponse;
 use baton_state_machine::{QueueStepOutcome, Response};
 
 pub use super::overload::INTERNAL_CALLER;
@@ -72,6 +74,22 @@ impl Proposal for QueueStep {
     fn response(answer: Response) -> Option<QueueStepOutcome> {
         match answer {
             Response::QueueStep(outcome) => Some(*outcome),
+            _ => None,
+        }
+    }
+}
+
+impl Proposal for AddToCounter {
+    type Response = CountResponse;
+    const NAME: &'static str = "AddToCounter";
+
+    fn into_op(self) -> Op {
+        Op::AddToCounter(self)
+    }
+
+    fn response(answer: Response) -> Option<CountResponse> {
+        match answer {
+            Response::Count(response) => Some(response),
             _ => None,
         }
     }

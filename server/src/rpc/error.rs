@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use baton_proto::peer::MemberRefusal;
 use baton_proto::v1::error::Reason;
+use baton_recipes_core::counter::CounterError;
 use baton_recipes_core::name::NameError;
 use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
 use tonic::{Code, Status};
@@ -937,6 +938,15 @@ fn write_guard_message(why: &NotHeld) -> String {
     )
 }
 
+impl From<CounterError> for RpcError {
+    fn from(error: CounterError) -> Self {
+        match error {
+            CounterError::NotAnInteger(value) => Self::not_an_integer(&value),
+            CounterError::Overflow(delta) => Self::CounterOverflow(delta),
+        }
+    }
+}
+
 impl From<ApplyError> for RpcError {
     fn from(error: ApplyError) -> Self {
         match error {
@@ -948,6 +958,7 @@ impl From<ApplyError> for RpcError {
             ApplyError::NoSpace => Self::NoSpace,
             ApplyError::Corrupt => Self::Corrupt,
             ApplyError::Malformed => Self::MalformedEntry,
+            ApplyError::Counter(error) => Arc::unwrap_or_clone(error).into(),
             ApplyError::UserEmpty => Self::UserEmpty,
             ApplyError::UserExists => Self::UserExists,
             ApplyError::UserNotFound => Self::UserNotFound,

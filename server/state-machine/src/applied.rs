@@ -6,6 +6,8 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::V2Event;
 use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1::CountResponse;
+use baton_recipes_core::counter::CounterError;
 use bytes::Bytes;
 
 use crate::changes::Change;
@@ -62,6 +64,7 @@ pub enum Response {
     RoleRevokePermission(pb::AuthRoleRevokePermissionResponse),
     V2Change(Result<Arc<V2Event>, v2::Refusal>),
     QueueStep(Box<QueueStepOutcome>),
+    Count(CountResponse),
     /// For commands whose proposer only waits for them to be applied.
     Done,
 }
@@ -126,6 +129,8 @@ pub enum ApplyError {
     QuotaExceeded(Arc<QuotaExceeded>),
     #[error("queue {0:?} has no room for the follow-ups")]
     QueueFull(Arc<str>),
+    #[error("the counter would overflow, or holds a non-integer value")]
+    Counter(Arc<CounterError>),
     #[error("quota not found")]
     QuotaNotFound,
     #[error("too many quotas")]

@@ -8,14 +8,17 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::log::command::Op;
 use baton_proto::log::{
-    Caller, Command, DataDiffers, EndLeases, EndedLease, Expire, GrantLease, LeaseTime, Membership,
-    Publish, V2Change,
+    AddToCounter, Caller, Command, DataDiffers, EndLeases, EndedLease, Expire, GrantLease,
+    LeaseTime, Membership, Publish, V2Change,
 };
+use baton_proto::v1::CountResponse;
+use baton_recipes_core::counter;
 use bytes::Bytes;
 
 use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
 use crate::dedup::{DedupRules, RetryableRequest};
+use crate::entry::with_value;
 use crate::mutants::{Mutant, planted};
 use crate::revision::NextRevision;
 use crate::txn::{self, Branches};
@@ -102,6 +105,7 @@ impl State {
             }
             Some(Op::Txn(request)) => self.txn(caller, request, answering, changes),
             Some(Op::QueueStep(step)) => self.queue_step(caller, step, answering, changes),
+            Some(Op::AddToCounter(add)) => self.add_to_counter(caller, add, answering, changes),
             Some(Op::Compact(request)) => self.compact(request, changes),
             Some(Op::LeaseGrant(request)) => self.lease_grant(request, changes),
             Some(Op::LeaseRevoke(request)) => self.lease_revoke(request, changes),
@@ -201,6 +205,30 @@ impl State {
         let response = next.put(request, answering);
         next.commit();
         Ok(Response::Put(response))
+    }
+
+    fn add_to_counter(
+        &mut self,
+        caller: Option<&Caller>,
+        add: &AddToCounter,
+        answering: ResponseContext<'_>,
+        changes: &mut Changes,
+    ) -> Result<Response, ApplyError> {
+        let sum = match self.index.get(&add.key) {
+            Some(pair) => with_value(pair, answering.archive, |stored| {
+                counter::sum(Some(stored), add.delta)
+            }),
+            None => counter::sum(None, add.delta),
+        };
+        let value = sum.map_err(|error| ApplyError::Counter(error.into()))?;
+        let put = PutRequest {
+            key: add.key.clone(),
+            value: value.to_string().into(),
+            ..PutRequest::default()
+        };
+        self.put(caller, &put, answering, changes)?;
+        let before = value - add.delta;
+        Ok(Response::Count(CountResponse { value, before }))
     }
 
     fn delete_range(

@@ -40,6 +40,7 @@ impl State {
             Some(Op::DeleteRange(delete)) => self.keys_deleted(delete, most),
             Some(Op::Txn(txn)) => self.keys_visited_by_txn(txn, most),
             Some(Op::QueueStep(step)) => self.keys_visited_by_step(step, most),
+            Some(Op::AddToCounter(add)) => self.keys_in(&add.key, &Bytes::new(), true, most),
             Some(Op::LeaseRevoke(revoke)) => self.keys_of(revoke.id).min(most),
             Some(Op::Expire(expire)) => {
                 let keys: usize = expire.lease_ids.iter().map(|id| self.keys_of(*id)).sum();

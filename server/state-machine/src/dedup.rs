@@ -195,7 +195,7 @@ impl DedupTable {
     /// Stores a response produced at `revision`. Returns the changed rows.
     pub fn keep(
         &mut self,
-        request: RetryableRequest,
+        mut request: RetryableRequest,
         revision: i64,
         response: &Response,
     ) -> Vec<RowChange> {
@@ -213,6 +213,11 @@ impl DedupTable {
                 return Vec::new();
             }
             Response::QueueStep(step) => Some(Answer::QueueStep(step.result.clone())),
+            // The note is the call's response, as after a compare-and-swap, so a retry is replayed alike at every feature level.
+            Response::Count(count) if is_call => {
+                request.note = Some(count.encode_to_vec().into());
+                None
+            }
             _ if is_call => None,
             _ => return Vec::new(),
         };

@@ -80,6 +80,7 @@ impl Unapplied {
             | Op::DeleteRange(_)
             | Op::Txn(_)
             | Op::QueueStep(_)
+            | Op::AddToCounter(_)
             | Op::Compact(_)
             | Op::AssignToken(_)
             | Op::BindSession(_)

@@ -52,6 +52,10 @@ impl State {
             Some(Op::Put(put)) => may_put(&rights, leases, put),
             Some(Op::DeleteRange(delete)) => may_delete(&rights, leases, index, delete),
             Some(Op::Txn(txn)) => may_run(&rights, leases, index, txn),
+            Some(Op::AddToCounter(add)) => {
+                rights.check(Access::Read, &one(&add.key))?;
+                rights.check(Access::Write, &one(&add.key))
+            }
             Some(Op::LeaseGrant(_) | Op::GrantLease(_)) => Ok(()),
             Some(Op::LeaseRevoke(revoke)) => leases(revoke.id),
             Some(Op::BindSession(bind)) => leases(bind.lease),

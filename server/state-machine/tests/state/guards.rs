@@ -18,7 +18,7 @@ fn guard(prefix: &str, lock: &str) -> AddGuard {
 }
 
 /// Writes under `state/` require the lock `job`, which session 7 holds and session 8 waits for. The caller has no tokens.
-fn with_guard() -> World {
+pub fn with_guard() -> World {
     let mut world = World::new();
     world.apply(guard("state/", "job")).outcome.unwrap();
     for lease in [7, 8] {

@@ -3,6 +3,7 @@
 mod alarms;
 mod auth;
 mod compaction;
+mod counters;
 mod dedup;
 mod guards;
 mod hash;

@@ -19,7 +19,7 @@ fn subject(prefix: &str) -> Option<QuotaSubject> {
     })
 }
 
-fn quota(prefix: &str, max_keys: Option<u64>, max_bytes: Option<u64>) -> SetQuota {
+pub fn quota(prefix: &str, max_keys: Option<u64>, max_bytes: Option<u64>) -> SetQuota {
     SetQuota {
         subject: subject(prefix),
         limits: Some(QuotaLimits {

@@ -10,8 +10,8 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::log::command::Op;
 use baton_proto::log::{
-    AddGuard, AssignToken, Caller, Command, DataDiffers, EndLeases, Expire, GrantLease,
-    KeepHistory, RemoveGuard, RemoveQuota, SetQuota, V2Change, V2Expire,
+    AddGuard, AddToCounter, AssignToken, Caller, Command, DataDiffers, EndLeases, Expire,
+    GrantLease, KeepHistory, RemoveGuard, RemoveQuota, SetQuota, V2Change, V2Expire,
 };
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{
@@ -270,6 +270,7 @@ request! {
     V2Change => V2Change,
     V2Expire => V2Expire,
     AddGuard => AddGuard,
+    AddToCounter => AddToCounter,
     RemoveGuard => RemoveGuard,
     GrantLease => GrantLease,
     KeepHistory => KeepHistory,
