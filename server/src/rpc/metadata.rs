@@ -22,7 +22,7 @@ pub const CLIENT_API_VERSION: &str = "client-api-version";
 /// request it restricts an unlock to that hold, and satisfies write guards.
 pub(crate) const FENCING_TOKEN: &str = "baton-fencing-token";
 /// Metadata key for the request ID that deduplicates retries of a write.
-const REQUEST_ID: &str = "baton-request-id";
+pub(crate) const REQUEST_ID: &str = "baton-request-id";
 /// Maximum length of a request ID.
 const REQUEST_ID_BYTES_MAX: usize = 64;
 

@@ -56,6 +56,7 @@ pub(crate) struct Method {
     pub is_brief: bool,
     pub is_urgent: bool,
     pub is_long_poll: bool,
+    pub is_batchable: bool,
 }
 
 /// The properties of an RPC whose request is a `T`.
@@ -83,6 +84,7 @@ impl<T> Row<T> {
                 is_brief: false,
                 is_urgent: false,
                 is_long_poll: false,
+                is_batchable: false,
             },
             skips_admission: false,
             requires_leader: false,
@@ -147,6 +149,13 @@ impl<T> Row<T> {
     /// [`pausable`](crate::base::core_thread::pausable) futures.
     pub(super) const fn urgent(mut self) -> Self {
         self.method.is_urgent = true;
+        self
+    }
+
+    /// May be called in an HTTP batch, whose response waits for all of its calls. The RPC must be unary, must not wait for other
+    /// clients, and must have a small response that needs no receipt.
+    pub(super) const fn batchable(mut self) -> Self {
+        self.method.is_batchable = true;
         self
     }
 

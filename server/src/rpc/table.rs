@@ -136,7 +136,7 @@ table! {
         Follow(pb::FollowRequest): KeyPermissions;
 
         // Counters
-        Count(pb::CountRequest): KeyPermissions, replayed, limits(field_limits::count);
+        Count(pb::CountRequest): KeyPermissions, batchable, replayed, limits(field_limits::count);
 
         // Service discovery and groups
         FindService(pb::FindServiceRequest): KeyPermissions;
@@ -168,7 +168,7 @@ table! {
         GetDiagnostics(pb::GetDiagnosticsRequest): Root, served_by_learner, served_out_of_service;
 
         // Job queues
-        PushJob(pb::PushJobRequest): KeyPermissions, deduplicated, limits(field_limits::push_job);
+        PushJob(pb::PushJobRequest): KeyPermissions, batchable, deduplicated, limits(field_limits::push_job);
         PushJobs(pb::PushJobsRequest): KeyPermissions, deduplicated, limits(field_limits::push_jobs);
         NextJobs(pb::NextJobsRequest): KeyPermissions, priority(classify::next_jobs), long_poll, deduplicated,
             fingerprint(classify::next_jobs_fingerprint), limits(field_limits::next_jobs), in_session(|it| it.session);
@@ -179,10 +179,10 @@ table! {
         ReportProgress(pb::ReportProgressRequest): KeyPermissions, accepts_expired_token;
         ExtendJob(pb::ExtendJobRequest): KeyPermissions, renewal, accepts_expired_token;
         ExtendJobs(pb::ExtendJobsRequest): KeyPermissions, renewal, urgent, accepts_expired_token, in_session(|it| it.session);
-        AcknowledgeJob(pb::AcknowledgeJobRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
+        AcknowledgeJob(pb::AcknowledgeJobRequest): KeyPermissions, batchable, release, deduplicated, accepts_expired_token;
         AcknowledgeJobs(pb::AcknowledgeJobsRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
-        FailJob(pb::FailJobRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
-        ReturnJob(pb::ReturnJobRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
+        FailJob(pb::FailJobRequest): KeyPermissions, batchable, release, deduplicated, accepts_expired_token;
+        ReturnJob(pb::ReturnJobRequest): KeyPermissions, batchable, release, deduplicated, accepts_expired_token;
         DeadJobs(pb::DeadJobsRequest): KeyPermissions;
         ReviveJobs(pb::ReviveJobsRequest): KeyPermissions, deduplicated;
         DiscardJobs(pb::DiscardJobsRequest): KeyPermissions, deduplicated;
@@ -242,8 +242,8 @@ table! {
         // A member that is cut off would never report a grant.
         WatchSession(pb::WatchSessionRequest): KeyPermissions, renewal, accepts_expired_token, requires_leader,
             in_session(|it| it.session);
-        Acquire(pb::AcquireRequest): KeyPermissions, in_session(|it| it.session);
-        ReleaseHold(pb::ReleaseHoldRequest): KeyPermissions, release, accepts_expired_token, in_session(|it| it.session);
+        Acquire(pb::AcquireRequest): KeyPermissions, batchable, in_session(|it| it.session);
+        ReleaseHold(pb::ReleaseHoldRequest): KeyPermissions, batchable, release, accepts_expired_token, in_session(|it| it.session);
         Hold(pb::HoldRequest): KeyPermissions, priority(classify::hold), urgent, in_session(|it| it.session);
 
         // Shard groups

@@ -4,6 +4,7 @@
 #![allow(clippy::print_stderr, reason = "a test reports what it measured")]
 
 mod address_changes;
+mod batches;
 mod capabilities;
 mod certificate_rotation;
 mod contract;

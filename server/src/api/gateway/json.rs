@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Deserializer, Serializer, Value};
 use serde_path_to_error::{Segment, Track};
 use tonic::Status;
-use tonic::codec::{self, DecodeBuf, EncodeBuf};
+use tonic::codec::{self, BufferSettings, DecodeBuf, EncodeBuf};
 
 use super::field_error;
 
@@ -113,6 +113,11 @@ pub(super) fn enum_value(kind: &EnumDescriptor, name: &str) -> Option<EnumValueD
         .find(|value| value.name().eq_ignore_ascii_case(name))
 }
 
+/// By default, tonic allocates 8 KiB for each direction of a call, which a stream keeps for as long as it is open.
+fn buffers() -> BufferSettings {
+    BufferSettings::new(256, 32 << 10)
+}
+
 /// Encodes request messages as protobuf.
 pub(super) struct Encoder;
 
@@ -128,6 +133,10 @@ impl codec::Encoder for Encoder {
         message.encode_raw(buffer);
         Ok(())
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
+    }
 }
 
 /// Decodes protobuf responses of one type and converts them to JSON.
@@ -142,6 +151,10 @@ impl codec::Decoder for Decoder {
         let message =
             DynamicMessage::decode(self.0.clone(), buffer).map_err(|error| internal(&error))?;
         write(&message).map(Some).map_err(|error| internal(&error))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
     }
 }
 

@@ -3,6 +3,7 @@
 //! Routes come from the HTTP annotations in the `.proto` files. Each request becomes an in-process gRPC call, which is
 //! authorized, measured and handled like a remote one; only the message encoding differs.
 
+mod batch;
 mod field_error;
 mod field_scan;
 #[cfg(any(test, fuzzing))]
@@ -37,6 +38,7 @@ use crate::base::ack_timeout::AckTimeout;
 use crate::core::overload::Reservation;
 use crate::rpc::metadata::parse_timeout;
 use crate::rpc::reason::with_reason;
+use crate::rpc::table;
 use validation::{Validation, Warnings};
 
 /// Legacy aliases of `/v3/`.
@@ -100,7 +102,8 @@ impl Gateway {
 
     async fn answer(&self, request: Request<RequestBody>) -> Answer {
         let (request, body) = request.into_parts();
-        let method = match self.method(request.uri.path()) {
+        let batched = self.batched_method(request.uri.path());
+        let method = match batched.map_or_else(|| self.method(request.uri.path()), Ok) {
             Ok(_) if request.method != Method::POST => {
                 Err(Status::unimplemented("Method Not Allowed"))
             }
@@ -110,6 +113,10 @@ impl Gateway {
             Ok(method) => method,
             Err(refusal) => return CallError::from(refusal).into_response(false),
         };
+        if batched.is_some() {
+            let served = Box::pin(batch::serve(self, method, &request, body)).await;
+            return served.unwrap_or_else(|refusal| refusal.into_response(false));
+        }
         let is_stream = method.is_server_streaming();
         let mut warnings = Warnings::default();
         let mut answer = match self.answers(method, &request, body, &mut warnings).await {
@@ -128,6 +135,13 @@ impl Gateway {
             None => self.methods.get(path),
         };
         method.ok_or_else(|| with_reason(Status::not_found("Not Found"), Reason::Unsupported))
+    }
+
+    /// Returns the RPC whose batches are served at `path`.
+    fn batched_method(&self, path: &str) -> Option<&MethodDescriptor> {
+        let method = self.methods.get(path.strip_suffix(batch::SUFFIX)?)?;
+        let row = table::method_at(path_of(method).path());
+        row.is_batchable.then_some(method)
     }
 
     async fn answers(

@@ -136,11 +136,8 @@ async fn relay(
             Err(status) => stream::iter([Err(status)]).boxed(),
         };
         while let Some(answer) = answers.next().await {
-            let mut text = super::text(answer, is_stream);
             let warnings = std::mem::take(&mut *warnings.lock());
-            if !warnings.0.is_empty() {
-                text = warnings.add_to_object(&text).into();
-            }
+            let text = warnings.add_to_object(super::text(answer, is_stream));
             let Ok(text) = Utf8Bytes::try_from(text) else {
                 return;
             };

@@ -3,6 +3,7 @@
 //!
 //! `/v3` ignores such fields, as etcd does.
 
+use bytes::Bytes;
 use http::HeaderMap;
 use http::Uri;
 use http::header::{ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue, WARNING};
@@ -95,15 +96,19 @@ impl Warnings {
         }
     }
 
-    /// Adds a `warnings` field to the JSON object `response`, for a WebSocket, whose headers precede its request.
-    pub(super) fn add_to_object(&self, response: &[u8]) -> Vec<u8> {
+    /// Adds any warnings as a field of the JSON object `response`, for a call without headers of its own: in a WebSocket or a batch.
+    pub(super) fn add_to_object(&self, response: Bytes) -> Bytes {
+        if self.0.is_empty() {
+            return response;
+        }
         let warnings = serde_json::Value::from(self.0.clone());
-        let fields = response.strip_prefix(b"{").unwrap_or(response);
+        let fields = response.strip_prefix(b"{").unwrap_or(&response);
         let comma = if fields == b"}" { "" } else { "," };
         [
             format!("{{\"warnings\":{warnings}{comma}").as_bytes(),
             fields,
         ]
         .concat()
+        .into()
     }
 }
