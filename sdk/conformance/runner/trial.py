@@ -134,6 +134,8 @@ class Trial:
         self._drivers += 1
         name = f"{self.language.name}-{self._drivers}"
         settings = self.cluster.client_settings(via or self.cluster.ports, "BATON")
+        # Most cases aim their faults at the first endpoint.
+        settings["BATON_ENDPOINT_ORDER"] = "listed"
         settings |= {"BATON_TTL": f"{ttl}s", "BATON_COMMAND_TIMEOUT": f"{PATIENCE / 2:.0f}s", **env}
         process = Process(
             [*wrapper, self.language.program, *self.language.arguments], self.directory / f"{name}.log", settings, piped=True

@@ -31,6 +31,8 @@ export interface Host {
   abandoned: AbortSignal;
   /** Retries a write until the server decides it, one of `signals` aborts, or the worker has stopped. */
   deliver(path: string, body: object, signals?: AbortSignal[]): Promise<unknown>;
+  /** Acknowledges a job together with the worker's next claim. Resolves with false if the attempt must send it separately. */
+  acknowledgeWithClaim(attempt: Attempt): Promise<boolean>;
   /** Passes an error to `onError`, or else to `log`. */
   report(error: unknown, job: Job<unknown>, log?: (message: string) => void): void;
 }
@@ -240,6 +242,8 @@ export class Attempt {
 
   /** The server decides, even after a loss: the session's deadline can pass while the claim is still valid. */
   async #acknowledge(loss: Lost | undefined): Promise<[Outcome]> {
+    // The server can refuse effects, which would fail the other acknowledgements of the same call.
+    if (!loss && this.claim.effects.isEmpty && (await this.#host.acknowledgeWithClaim(this))) return ["ok"];
     try {
       await this.#send("acknowledge", this.claim.effects.toFields(this.#terms.hasJobOptions));
       return ["ok"];

@@ -18,6 +18,10 @@ export class Effects {
   #followUpBytes = 0;
   #output: Content | undefined;
 
+  get isEmpty(): boolean {
+    return this.results.length + this.#followUps.length === 0 && !this.#output;
+  }
+
   setOutput(output: Content): void {
     const size = contentSize(output);
     if (size > OUTPUT_BYTES_MAX) {

@@ -11,7 +11,7 @@ import { Addresses, lookupOf } from "./addresses.js";
 import { after, onAbort, type Cleanup, type Signals } from "./async.js";
 import { now } from "./clock.js";
 import { Invalid, messageOf } from "./errors.js";
-import type { TlsSettings } from "./settings.js";
+import type { EndpointOrder, TlsSettings } from "./settings.js";
 import { isObject, show } from "./validate.js";
 
 /** Maximum number of concurrent short calls, and of idle connections to a member. */
@@ -59,7 +59,9 @@ export interface Request {
   body: string;
   headers: Record<string, string>;
   isRenewal: boolean;
-  /** Sends the request on a new connection to this address of the endpoint. */
+  /** Sends the request on a new connection, which is not reused. */
+  isProbe?: boolean;
+  /** The address for a probe. Default: the endpoint's preferred one. */
   address?: string | undefined;
   /** Whether the cluster has served this client a call under `/v1/`. After that, a bare 404 comes from a proxy. */
   wasServed: boolean;
@@ -77,7 +79,7 @@ export class Endpoint {
   readonly #tls: TlsSettings | undefined;
   readonly #agent: http.Agent;
   readonly #renewalAgent: http.Agent;
-  readonly #addresses = new Addresses();
+  readonly #addresses: Addresses;
   /** Connections that were busy during a failover. Reusing one could lead back to the failed address. */
   readonly #retired = new WeakSet<Socket>();
   #context: SecureContext | undefined;
@@ -85,7 +87,9 @@ export class Endpoint {
   constructor(
     readonly url: URL,
     tls: TlsSettings,
+    order: EndpointOrder,
   ) {
+    this.#addresses = new Addresses(order);
     this.#tls = url.protocol === "https:" ? tls : undefined;
     const Agent = this.#tls ? https.Agent : http.Agent;
     this.#agent = new Agent({ keepAlive: true, noDelay: true, maxFreeSockets: POOL_SIZE });
@@ -106,7 +110,7 @@ export class Endpoint {
       lookup: request.address === undefined ? this.#addresses.lookup : lookupOf(request.address),
       method: "POST",
       path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
-      agent: request.address === undefined && (request.isRenewal ? this.#renewalAgent : this.#agent),
+      agent: !request.isProbe && (request.isRenewal ? this.#renewalAgent : this.#agent),
       headers: { ...request.headers, "Content-Type": "application/json", ...expectation },
     };
     if (!this.#tls) return new Exchange(http.request(options), request, "connect");
@@ -119,6 +123,16 @@ export class Endpoint {
   avoid({ addresses }: Exchange): void {
     if (!this.#addresses.hasAlternatives) return;
     this.#addresses.markFailed(addresses);
+    this.retire();
+  }
+
+  /** Makes new connections try the addresses in their original order again. */
+  forgetFailures(): void {
+    this.#addresses.forgetFailures();
+  }
+
+  /** Closes the busy connections once their exchanges have ended. */
+  retire(): void {
     const busy = [this.#agent, this.#renewalAgent].flatMap((agent) => Object.values(agent.sockets).flat());
     for (const socket of busy) if (socket) this.#retired.add(socket);
   }
@@ -210,6 +224,11 @@ export class Exchange {
     if (outgoing.hasHeader("Expect")) outgoing.on("continue", upload);
     else upload();
     this.#unsubscribe = onAbort(request.signals, () => this.cancel());
+  }
+
+  /** The HTTP status, or 0 without a response. */
+  get status(): number {
+    return this.#incoming?.statusCode ?? 0;
   }
 
   /** Breaks the exchange off. */
@@ -309,7 +328,7 @@ function parse(text: string): Record<string, unknown> | undefined {
   }
 }
 
-function refusalIn(body: Record<string, unknown> | undefined): Refusal | undefined {
+export function refusalIn(body: Record<string, unknown> | undefined): Refusal | undefined {
   const { code, message, reason } = (isObject(body?.error) ? body.error : body) ?? {};
   // A proxy's JSON error may have an HTTP status in `code`.
   if (typeof code !== "number" || code > 16 || typeof message !== "string") return undefined;

@@ -325,7 +325,7 @@ async function join(core: Core, resource: Resource, request: Request, deadline: 
         const outcome = await foreground(race(session.resignations(resource.name), signals, deadline - now()));
         if (outcome === TIMED_OUT) throw core.transport.unavailable(ACQUIRE_PATH);
       }
-      const options = { timeout: deadline - now(), latest, signals, onSend };
+      const options = { timeout: deadline - now(), latest, signals, onSend, mayBlock: resource.fields.priority !== undefined };
       grant.update(await core.transport.call<HoldStatus>(ACQUIRE_PATH, body, options), false);
       return grant;
     } catch (error) {

@@ -53,7 +53,7 @@ export type { NewJob, OnDuplicate, PushMiddleware, PushOptions } from "./push.js
 export type { Pushed, Queue, QueueInfo, QueueOptions, QueuePolicy, QueuePolicyChanges, QueueStats } from "./queue.js";
 export type { Missed, Overlap, Schedule, ScheduleOptions, ScheduleRun } from "./schedule.js";
 export type { PermitOptions, Semaphore, SemaphoreOptions } from "./semaphore.js";
-export type { ClientOptions, Logger } from "./settings.js";
+export type { ClientOptions, EndpointOrder, Logger } from "./settings.js";
 export type { Shard } from "./shard.js";
 export { shardOf } from "./shard-group.js";
 export type {

@@ -15,10 +15,15 @@ export interface Logger {
   info?(message: string): void;
 }
 
+/** The order in which a client prefers its endpoints, and the addresses of each name. */
+export type EndpointOrder = "random" | "listed";
+
 /** Options of a client. An unset option is read from the environment. Durations are in milliseconds. */
 export interface ClientOptions {
   /** Addresses of the members, as a list or comma-separated. Default: `127.0.0.1:2379`. */
   endpoints?: string | readonly string[] | undefined;
+  /** `listed` prefers the first endpoint, such as the nearest member. Default: `random`, which spreads clients over the members. */
+  endpointOrder?: EndpointOrder | undefined;
   /** TTL of the session: how long holds outlive a process that has crashed. Default: 10 s. */
   ttl?: number | undefined;
   /** Description of this process that operators see beside its holds. Default: `user@host pid 4711: program`. */
@@ -64,6 +69,7 @@ export interface TlsSettings {
 
 export interface Settings {
   endpoints: URL[];
+  endpointOrder: EndpointOrder;
   ttl: number;
   label: string;
   tls: TlsSettings;
@@ -82,12 +88,14 @@ export interface Settings {
 const PREFIXES = ["BATON_", "BATONCTL_", "ETCDCTL_"];
 /** Applies with any scheme, as in batonctl. */
 const DEFAULT_PORT = "2379";
+const ENDPOINT_ORDER = validate.oneOf("random", "listed");
 const UNITS: Record<string, number> = { ns: 1e-6, us: 1e-3, µs: 1e-3, μs: 1e-3, ms: 1, s: 1e3, m: 6e4, h: 3.6e6 };
 const DURATION_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/gu;
 
 export function resolveSettings(given: ClientOptions): Settings {
   validate.options(given, {
     endpoints: validate.isObject(given) && typeof given.endpoints === "string" ? validate.text : validate.listOf(validate.text),
+    endpointOrder: ENDPOINT_ORDER,
     ttl: validate.millis(1),
     label: validate.text,
     cacert: validate.nonEmpty,
@@ -123,6 +131,7 @@ export function resolveSettings(given: ClientOptions): Settings {
   }
   return {
     endpoints: parseEndpoints(given.endpoints ?? variable("ENDPOINTS", String) ?? "127.0.0.1:2379", isTls),
+    endpointOrder: given.endpointOrder ?? variable("ENDPOINT_ORDER", parseEndpointOrder, ["BATON_"]) ?? "random",
     ttl,
     label: given.label ?? variable("LABEL", String, ["BATON_"]) ?? defaultLabel(),
     tls,
@@ -208,6 +217,12 @@ function parseEndpoint(endpoint: string, isTls: boolean): URL {
   const url = `${scheme ?? (isTls ? "https" : "http")}://${host}:${port}`;
   if (!URL.canParse(url)) throw invalid("the host must be a name or an IP address");
   return new URL(url);
+}
+
+function parseEndpointOrder(value: string, field: string): EndpointOrder {
+  const order = value.trim().toLowerCase();
+  ENDPOINT_ORDER(order, field);
+  return order as EndpointOrder;
 }
 
 /** Parses a Go duration into milliseconds. */

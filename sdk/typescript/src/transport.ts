@@ -3,7 +3,9 @@
 import { randomUUID } from "node:crypto";
 import { debuglog } from "node:util";
 
-import { foreground, race, sleep, Slots, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
+import { inOrder } from "./addresses.js";
+import { after, foreground, race, sleep, Slots, throwIfAborted, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { BATCH_REFUSALS, BATCHED_LENGTH_MAX, BATCHED_PATHS, Batcher, encodeBatch, resultAt } from "./batch.js";
 import { now } from "./clock.js";
 import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange } from "./endpoint.js";
 import { Closed, hasReason, OutcomeUnknown, serverError, Unavailable } from "./errors.js";
@@ -21,6 +23,12 @@ const BACKOFF_MAX = 500;
 /** A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait this many times as long. */
 const CONGESTION_FACTOR = 20;
 const CONGESTION_DELAY_MAX = 5000;
+/** Upper bound of the random delay before a broken stream reopens. */
+const REOPEN_JITTER = 200;
+/** A client returns to its preferred endpoint after one to three times this long without a failover. */
+const FAILBACK_DELAY = 15_000;
+/** Time for which calls are sent alone after an older member or a proxy has refused a batch. */
+const UNBATCHED_PERIOD = 60_000;
 /** Interval between the keepalives of a stream, except for a session with a short TTL. */
 export const KEEPALIVE_INTERVAL = 10_000;
 /** Time for which a member holds a long poll. */
@@ -43,6 +51,10 @@ export interface CallOptions {
   renewalTimeout?: number;
   /** Skips the wait for a slot in the pool. */
   isUrgent?: boolean;
+  /** Keeps the call out of batches, which it could delay. */
+  mayBlock?: boolean;
+  /** Throws `Unavailable` instead of retrying, unless an attempt may have taken effect. */
+  isOptional?: boolean;
   /** Lets the process exit during the call. */
   isBackground?: boolean;
   /** Runs before each attempt is sent. */
@@ -76,6 +88,8 @@ function authorization(token: string | undefined): Record<string, string> {
 class Call {
   readonly timeouts = new Map<Endpoint, number>();
   readonly unsupported = new Set<Endpoint>();
+  /** When the call last began to wait for its turn. */
+  queued = Infinity;
   failures = 0;
   mayHaveEffect = false;
   lastReason: string | undefined;
@@ -91,12 +105,19 @@ class Call {
   remaining(): number {
     return this.deadline - now();
   }
+
+  noteDoubt(): void {
+    this.mayHaveEffect = true;
+    this.options.onDoubt?.();
+  }
 }
 
 /** A period during which the client uses one endpoint. Its end breaks off the streams and waiting renewals there. */
 interface Route {
   endpoint: Endpoint;
   left: AbortController;
+  /** Aborts at a failback, which moves only the session's stream. Other streams stay, so that their views remain current. */
+  movedBack: AbortController;
 }
 
 interface Attempt {
@@ -104,6 +125,13 @@ interface Attempt {
   token: string | undefined;
   exchange: Exchange;
   began: number;
+}
+
+/** The end of one attempt of a unary call. An error without an attempt is final. Without either, the call just tries again. */
+interface Outcome {
+  attempt?: Attempt | undefined;
+  response?: object;
+  error?: unknown;
 }
 
 const REQUIRE_LEADER = { "Grpc-Metadata-Hasleader": "true" };
@@ -117,6 +145,7 @@ export class Transport {
   readonly #settings: Settings;
   readonly #endpoints: Endpoint[];
   readonly #slots = new Slots(POOL_SIZE);
+  readonly #batchers = new Map(BATCHED_PATHS.map((path) => [path, new Batcher((calls: Call[]) => this.#attemptAll(path, calls))]));
   readonly #closed = new AbortController();
   /** The long polls in progress, except renewals. They outlast their route unless their endpoint fails a probe. */
   readonly #polls = new Set<Attempt>();
@@ -137,10 +166,13 @@ export class Transport {
   /** When a member last responded to a pooled call. */
   #responded = -Infinity;
   #wasServed = false;
+  #unbatchedUntil = -Infinity;
+  #cancelFailback: Cleanup | undefined;
 
   constructor(settings: Settings) {
     this.#settings = settings;
-    this.#endpoints = settings.endpoints.map((url) => new Endpoint(url, settings.tls));
+    const { endpoints, endpointOrder, tls } = settings;
+    this.#endpoints = inOrder(endpoints, endpointOrder).map((url) => new Endpoint(url, tls, endpointOrder));
     this.#route = this.#routeTo(0);
     this.#token = settings.credentials ? undefined : (settings.token ?? "");
   }
@@ -200,6 +232,7 @@ export class Transport {
 
   close(): void {
     this.#closed.abort(new Closed("the client is closed"));
+    this.#cancelFailback?.();
     for (const endpoint of this.#endpoints) endpoint.close();
   }
 
@@ -215,46 +248,105 @@ export class Transport {
     const isPoll = Boolean(wait) && renewalTimeout === undefined;
     for (;;) {
       await this.#prepare(call);
-      if (isPooled && !(await this.#takeSlot(call))) throw this.#giveUp(call);
-      let attempt: Attempt | undefined;
-      let failure: unknown;
-      try {
-        attempt = this.#send(call, Boolean(wait) && !isPoll, {});
-        if (isPoll) this.#polls.add(attempt);
-        const response = await attempt.exchange.message();
+      const breakOff = wait && !isPoll ? [this.#route.left.signal] : [];
+      const { attempt, response, error } = await (isPooled ? this.#attemptInTurn(call) : this.#attempt(call, breakOff, isPoll));
+      if (!attempt) {
+        if (error === undefined) continue;
+        throw error as Error;
+      }
+      if (response) {
         this.#onSuccess(call, attempt);
         if (isPooled) this.#responded = now();
         return response;
-      } catch (error) {
-        if (!attempt) throw error;
-        failure = error;
-      } finally {
-        attempt?.exchange.close();
-        if (attempt) this.#polls.delete(attempt);
-        if (isPooled) this.#slots.release();
       }
       if (retryBody) [call.body, call.options] = [encode(retryBody), { ...call.options, wait: 0 }];
       try {
-        await this.#recover(call, attempt, failure);
-      } catch (error) {
+        await this.#recover(call, attempt, error);
+      } catch (final) {
         // A final refusal, such as `Busy`, is a response too.
-        if (isPooled && failure instanceof Refusal) this.#responded = now();
-        throw error;
+        if (isPooled && error instanceof Refusal) this.#responded = now();
+        throw final;
       }
     }
   }
 
-  /** Waits for a slot in the pool. A backlog that is being served is not an outage, so each response restarts the call timeout. */
-  async #takeSlot(call: Call): Promise<boolean> {
-    const [queued, { deadline }, { latest = -Infinity }] = [now(), call, call.options];
-    const postpone = (): number => {
-      const restarted = this.#responded > queued ? this.#responded + this.#settings.commandTimeout : deadline;
-      call.deadline = Math.max(deadline, Math.min(restarted, latest));
-      return call.remaining();
-    };
-    const isTaken = await this.#slots.take(call.signals, postpone);
-    postpone();
-    return isTaken;
+  /** Never rejects. */
+  async #attempt(call: Call, breakOff: Signals = [], isPoll = false): Promise<Outcome> {
+    let attempt: Attempt | undefined;
+    try {
+      attempt = this.#send(call, breakOff, {});
+      if (isPoll) this.#polls.add(attempt);
+      return { attempt, response: await attempt.exchange.message() };
+    } catch (error) {
+      return { attempt, error };
+    } finally {
+      attempt?.exchange.close();
+      if (attempt) this.#polls.delete(attempt);
+    }
+  }
+
+  /** Makes an attempt of a short call, which may have to wait for others. */
+  #attemptInTurn(call: Call): Promise<Outcome> {
+    const { mayBlock, fencingToken } = call.options;
+    const batcher = this.#batchers.get(call.path);
+    const fits = !mayBlock && fencingToken === undefined && call.body.length <= BATCHED_LENGTH_MAX;
+    call.queued = now();
+    return batcher && fits && call.queued >= this.#unbatchedUntil ? this.#attemptInBatch(batcher, call) : this.#attemptInPool(call);
+  }
+
+  async #attemptInPool(call: Call): Promise<Outcome> {
+    if (!(await this.#slots.take(call.signals, () => this.#postpone(call)))) throw this.#giveUp(call);
+    this.#postpone(call);
+    const outcome = await this.#attempt(call);
+    this.#slots.release();
+    return outcome;
+  }
+
+  async #attemptInBatch(batcher: Batcher<Call, Outcome>, call: Call): Promise<Outcome> {
+    const entry = batcher.add(call);
+    try {
+      while (entry.state !== "alone") {
+        const remaining = entry.state === "queued" ? this.#postpone(call) : call.remaining();
+        if (remaining <= 0) {
+          // The batch goes on for its other calls.
+          if (entry.state === "batched") call.noteDoubt();
+          throw this.#giveUp(call);
+        }
+        const outcome = await race(entry.promise, call.signals, remaining);
+        if (outcome !== TIMED_OUT) return outcome;
+      }
+      return await entry.promise;
+    } finally {
+      batcher.withdraw(entry);
+    }
+  }
+
+  /** Makes one attempt of each call, in one request. Never rejects. */
+  async #attemptAll(path: string, calls: Call[]): Promise<Outcome[]> {
+    for (const call of calls) this.#postpone(call);
+    if (calls.length === 1) return Promise.all(calls.map((call) => this.#attempt(call)));
+    const { endpoint } = this.#route;
+    const onSend = (): void => calls.forEach((call) => call.options.onSend?.());
+    const deadline = Math.max(...calls.map((call) => call.deadline));
+    const batch = new Call(`${path}/batch`, encodeBatch(calls), { onSend }, [this.closed], deadline);
+    batch.timeouts.set(endpoint, Math.max(...calls.map((call) => call.timeouts.get(endpoint) ?? 0)));
+    const outcome = await this.#attempt(batch);
+    const { attempt, response } = outcome;
+    if (response) return calls.map((_, index) => ({ attempt, ...resultAt(response, index) }));
+    if (!BATCH_REFUSALS.includes(attempt?.exchange.status ?? 0)) return calls.map(() => outcome);
+    this.#unbatchedUntil = now() + UNBATCHED_PERIOD;
+    // A proxy may have tried a member first.
+    if (outcome.error instanceof Failure) for (const call of calls) call.noteDoubt();
+    return calls.map(() => ({}));
+  }
+
+  /** Returns a queued call's remaining time. A backlog that is being served is not an outage, so each response restarts its timeout. */
+  #postpone(call: Call): number {
+    if (this.#responded > call.queued) {
+      const restarted = Math.min(this.#responded + this.#settings.commandTimeout, call.options.latest ?? -Infinity);
+      call.deadline = Math.max(call.deadline, restarted);
+    }
+    return call.remaining();
   }
 
   async *#stream(path: string, body: object, options: StreamOptions): AsyncGenerator<object, never> {
@@ -263,7 +355,8 @@ export class Transport {
     for (;;) {
       if (options.deferral) await this.#defer(call, options.deferral);
       await this.#prepare(call);
-      const attempt = this.#send(call, true, { ...REQUIRE_LEADER });
+      const movedBack = options.deferral ? this.#route.movedBack.signal : undefined;
+      const attempt = this.#send(call, [this.#route.left.signal, movedBack], { ...REQUIRE_LEADER });
       let isOpen = false;
       try {
         for await (const response of attempt.exchange.messages(silenceTimeout)) {
@@ -274,12 +367,13 @@ export class Transport {
         }
       } catch (error) {
         attempt.exchange.close();
+        if (movedBack?.aborted) continue;
         options.onBreak?.(error);
         if (isOpen) call = this.#start(path, body, { ...options, timeout: Infinity });
         await this.#recover(call, attempt, error);
         if (options.isSingleAttempt) throw this.unavailable(path);
-        // Bounds the rate of reconnects if streams end right after their first response.
-        if (isOpen) await sleep(BACKOFF_MIN, call.signals);
+        // Bounds the rate of reconnects if streams end right after their first response, and spreads those of many clients.
+        if (isOpen) await sleep(BACKOFF_MIN + Math.random() * REOPEN_JITTER, call.signals);
       } finally {
         attempt.exchange.close();
       }
@@ -326,7 +420,7 @@ export class Transport {
     }
   }
 
-  #send(call: Call, endsWithRoute: boolean, headers: Record<string, string>): Attempt {
+  #send(call: Call, breakOff: Signals, headers: Record<string, string>): Attempt {
     throwIfAborted(call.signals);
     const { requestId, fencingToken, renewalTimeout, wait = 0, onSend } = call.options;
     const route = this.#route;
@@ -345,7 +439,7 @@ export class Transport {
       dialTimeout: Math.min(this.#settings.dialTimeout, renewalTimeout ?? Infinity) * growth,
       responseTimeout: (renewalTimeout ?? ATTEMPT_TIMEOUT) * growth + wait,
       deadline: call.deadline,
-      signals: endsWithRoute ? [...call.signals, route.left.signal] : call.signals,
+      signals: [...call.signals, ...breakOff],
     });
     return { route, token, exchange, began: now() };
   }
@@ -369,6 +463,7 @@ export class Transport {
     else if (error instanceof Failure) this.#onFailure(call, attempt, error);
     else throw error;
     if (call.mayHaveEffect) call.options.onDoubt?.();
+    else if (call.options.isOptional) throw this.#giveUp(call);
     debug("%s at %s: %s", call.path, attempt.route.endpoint.url.origin, error.message);
     if (error instanceof Failure && error.kind === "stale") return;
     const count = this.#endpoints.length;
@@ -435,6 +530,25 @@ export class Transport {
     route.endpoint.reset();
     route.left.abort();
     void this.#checkPolls(route.endpoint, [...exchange.addresses].at(-1));
+    this.#scheduleFailback();
+  }
+
+  #scheduleFailback(): void {
+    this.#cancelFailback?.();
+    if (!this.closed.aborted) this.#cancelFailback = after(FAILBACK_DELAY * (1 + 2 * Math.random()), () => void this.#failBack());
+  }
+
+  /** Reconnects to the preferred endpoint once it serves again. Otherwise a rolling restart would leave its last member idle. */
+  async #failBack(): Promise<void> {
+    const [route, preferred] = [this.#route, this.#routeTo(0)];
+    preferred.endpoint.forgetFailures();
+    const isServing = await this.#probe(preferred.endpoint, undefined);
+    if (!isServing || route !== this.#route) return this.#scheduleFailback();
+    preferred.endpoint.lastFailure = undefined;
+    this.#route = { ...preferred, left: route.left };
+    route.endpoint.retire();
+    route.endpoint.reset();
+    route.movedBack.abort();
   }
 
   /** Breaks off the long polls that were left at an endpoint if it is down. One failed call does not show that. */
@@ -455,6 +569,7 @@ export class Transport {
         ...PROBE,
         headers: { ...REQUIRE_LEADER, ...authorization(this.#token) },
         isRenewal: false,
+        isProbe: true,
         address,
         wasServed: this.#wasServed,
         dialTimeout: Math.min(this.#settings.dialTimeout, ATTEMPT_TIMEOUT),
@@ -466,7 +581,9 @@ export class Transport {
       return true;
     } catch (error) {
       // A refusal such as a missing permission comes from a working member.
-      return error instanceof Refusal && !["UNAVAILABLE", "OUTCOME_UNKNOWN"].includes(error.reason);
+      if (error instanceof Refusal && !["UNAVAILABLE", "OUTCOME_UNKNOWN"].includes(error.reason)) return true;
+      if (exchange) endpoint.avoid(exchange);
+      return false;
     } finally {
       exchange?.close();
     }
@@ -475,7 +592,7 @@ export class Transport {
   #routeTo(index: number): Route {
     const endpoint = this.#endpoints[index % this.#endpoints.length];
     if (!endpoint) throw new RangeError("a client has at least one endpoint");
-    return { endpoint, left: new AbortController() };
+    return { endpoint, left: new AbortController(), movedBack: new AbortController() };
   }
 
   #giveUp({ path, options, mayHaveEffect, unsupported, lastReason: reason }: Call): Error {

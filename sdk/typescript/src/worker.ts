@@ -9,16 +9,19 @@ import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Invalid, isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
 import type { Job } from "./job.js";
+import { Outbox } from "./outbox.js";
 import { paced } from "./pacing.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
 import { onTermination } from "./termination.js";
-import { ATTEMPT_TIMEOUT, backoff, POLL_WAIT } from "./transport.js";
+import { ATTEMPT_TIMEOUT, backoff, POLL_WAIT, type CallOptions } from "./transport.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
 const NEXT_PATH = "/v1/queue/next";
 const BATCH_MAX = 60;
+/** If starting a batch takes longer than this, its acknowledgements do not wait for the next claim. */
+const OUTBOX_DELAY_MAX = 20;
 const DEFAULT_ATTEMPTS = 25;
 const DEFAULT_GRACE = 30_000;
 /** Leaves time to return the jobs before Kubernetes, by default, kills the process after 30 s. */
@@ -81,6 +84,7 @@ export interface WorkerOptions<T = unknown> {
 
 interface NextResponse {
   jobs?: wire.Job[];
+  lost?: string[];
   policy?: { attempts?: number; time_limit_ms?: number };
   has_job_options?: boolean;
 }
@@ -100,6 +104,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   /** The attempts that occupy a slot, each with the promise that frees it. */
   readonly #running = new Map<Attempt, Promise<void>>();
   readonly #claims = new WeakSet<Tenure>();
+  readonly #outbox = new Outbox<Attempt>();
   readonly #enclosing = enclosing();
   readonly #done: Promise<void>;
   #grace: number;
@@ -110,6 +115,10 @@ export class Worker<T = unknown> implements AsyncDisposable {
   #misses = 0;
   /** Number of jobs that can start in time, judging by the previous batch. */
   #batchMax = BATCH_MAX;
+  /** The session of the latest claim. */
+  #session: Session | undefined;
+  /** Whether the latest claim got as many jobs as it asked for, so that the next one probably need not wait. */
+  #hasBacklog = false;
   #isTerminating = false;
   #isDone = false;
 
@@ -141,6 +150,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       graceOver: this.#graceOver.signal,
       abandoned: this.#abandoned.signal,
       deliver: (path, body, signals) => this.#deliver(path, body, signals),
+      acknowledgeWithClaim: (attempt) => this.#acknowledgeWithClaim(attempt),
       report: (error, job, log) => this.#report(error, job as Job<T>, log),
     };
     this.#options = { ...options };
@@ -175,6 +185,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     if (this.#isDone || (this.#stopping.signal.aborted && grace === undefined)) return;
     if (!this.#stopping.signal.aborted) this.#grace = grace ?? this.#grace;
     this.#stopping.abort();
+    this.#outbox.release();
     this.#graceTimers.push(after(grace ?? this.#grace, () => this.#graceOver.abort()));
   }
 
@@ -204,7 +215,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
           // The jobs of a lost session report the loss themselves.
           if (!(error instanceof Lost)) this.#report(error);
           if (isPermanent(error)) throw error;
-          await sleep(RETRY_PAUSE, signals);
+          await this.#outbox.bypass(sleep(RETRY_PAUSE, signals));
         }
       }
     } finally {
@@ -231,12 +242,52 @@ export class Worker<T = unknown> implements AsyncDisposable {
     return this.#sources.size === 1 ? [...this.#sources.values()][0] : undefined;
   }
 
+  /** Number of slots that are free, or that the next claim frees with its acknowledgements. */
+  get #free(): number {
+    return this.#concurrency - this.#running.size + this.#outbox.size;
+  }
+
   /** Waits for a free slot, or claims jobs for the free slots. */
   async #step(): Promise<void> {
-    const only = this.#only;
-    if (this.#running.size === this.#concurrency) await race((this.#slotFreed = new Deferred()).promise, [this.#stopping.signal]);
-    else if (only) await this.#claim(only, BATCH_MAX, POLL_WAIT);
-    else await this.#selectAndClaim();
+    const [only, session, terms] = [this.#only, this.#session, this.#terms];
+    const mayExchange = terms && session?.isAlive();
+    if (!mayExchange) this.#outbox.release();
+    if (this.#free <= 0) await race((this.#slotFreed = new Deferred()).promise, [this.#stopping.signal]);
+    else if (!only) await this.#selectAndClaim();
+    else if (session && mayExchange && (this.#hasBacklog || this.#outbox.size > 0)) {
+      await this.#dispatch(await session.trackPoll(this.#exchange(session, only, terms)));
+    } else await this.#dispatch(await this.#outbox.bypass(this.#claim(only, BATCH_MAX, POLL_WAIT)));
+  }
+
+  #acknowledgeWithClaim(attempt: Attempt): Promise<boolean> {
+    if (this.#sources.size > 1 || this.#stopping.signal.aborted) return Promise.resolve(false);
+    this.#slotFreed.resolve();
+    return this.#outbox.hold(attempt);
+  }
+
+  /**
+   * Acknowledges the jobs in the outbox and claims new ones, without waiting. If the server refuses the call, the acknowledgements and
+   * the next claim are sent separately, and each reports its own error.
+   */
+  async #exchange(session: Session, source: Source, terms: Terms): Promise<Attempt[]> {
+    const most = Math.min(this.#free, this.#batchMax);
+    const done = this.#outbox.take();
+    const acknowledge = done.map(({ item: { claim } }) => ({ id: claim.id, fencing_token: claim.token.toString() }));
+    const body = { ...this.#claimRequest(session, source, terms, most), acknowledge };
+    // A stop does not cancel the call, because its response is the only record of what it has acknowledged and claimed.
+    const until = done.length > 0 ? [] : [session.ended];
+    const response = await this.#deliver(NEXT_PATH, body, until, { isOptional: true, isUrgent: true }).catch(() => undefined);
+    const batch = response ? this.#readClaims(session, source, most, response) : [];
+    if (!response) this.#hasBacklog = false;
+    const ending: unknown[] = [];
+    for (const { item, isAcknowledged } of done) {
+      const isDone = response !== undefined && !response.lost?.includes(item.claim.id);
+      if (isDone) ending.push(this.#running.get(item));
+      isAcknowledged.resolve(isDone);
+    }
+    // The hooks see these jobs end before the next ones start.
+    await Promise.all(ending);
+    return batch;
   }
 
   /** Waits until one of the queues has a job, and claims from that queue. */
@@ -251,24 +302,46 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#terms = this.#readTerms(response);
     // One selection must not fill all slots. The cap is the same for every queue, because the selection is already weighted.
     const claimed = await this.#claim(source, Math.ceil(this.#concurrency / 4), 0);
-    this.#misses = claimed > 0 ? 0 : this.#misses + 1;
+    await this.#dispatch(claimed);
+    this.#misses = claimed.length > 0 ? 0 : this.#misses + 1;
     // The pause keeps a series of lost races from becoming a busy loop.
     if (this.#misses > 1) await sleep(backoff(Math.min(this.#misses - 2, 2)), signals);
   }
 
-  /** Claims up to `cap` jobs for the free slots and starts them. Returns how many it claimed. */
-  async #claim(source: Source, cap: number, wait: number): Promise<number> {
+  /** Claims up to `cap` jobs for the free slots. */
+  async #claim(source: Source, cap: number, wait: number): Promise<Attempt[]> {
     const signals = [this.#stopping.signal];
     const session = await this.#core.sessions.current(signals, this.#core.settings.commandTimeout);
     // The fields of a claim depend on the policy and on the cluster's capabilities.
     const body = { queue: source.queue, session: session.id, client_renews: true, most: 0 };
     this.#terms ??= this.#readTerms(await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals }));
-    const most = Math.min(cap, this.#concurrency - this.#running.size, this.#batchMax);
-    const batch = await session.trackPoll(this.#poll(session, source, this.#terms, most, wait));
+    const most = Math.min(cap, this.#free, this.#batchMax);
+    return session.trackPoll(this.#poll(session, source, this.#terms, most, wait));
+  }
+
+  async #dispatch(batch: Attempt[]): Promise<void> {
     const [first] = batch;
-    if (first?.isIsolated) await this.#runAlone(first);
-    else if (first) await this.#startBatch(session, batch);
-    return batch.length;
+    if (first?.isIsolated) await this.#outbox.bypass(this.#runAlone(first));
+    else if (first) await this.#startBatch(first.claim.session, batch);
+  }
+
+  #claimRequest(session: Session, source: Source, terms: Terms, most: number): object {
+    return {
+      queue: source.queue,
+      session: session.id,
+      client_renews: true,
+      most,
+      attempts: terms.attempts,
+      value: this.#core.settings.label,
+      ...(terms.hasJobOptions && { enforce_time_limit: true, time_limit_ms: this.#options.timeLimit, isolate: true }),
+    };
+  }
+
+  #readClaims(session: Session, source: Source, most: number, response: NextResponse): Attempt[] {
+    const terms = (this.#terms = this.#readTerms(response));
+    this.#session = session;
+    this.#hasBacklog = response.jobs?.length === most;
+    return response.jobs?.map((job) => new Attempt(this.#host, session, source, terms, job)) ?? [];
   }
 
   #readTerms({ policy = {}, has_job_options: hasJobOptions = false }: NextResponse): Terms {
@@ -280,26 +353,14 @@ export class Worker<T = unknown> implements AsyncDisposable {
   /** Claims jobs. If the poll fails, returns whatever it claimed to the queue, since a claim lasts as long as the session. */
   async #poll(session: Session, source: Source, terms: Terms, most: number, wait: number): Promise<Attempt[]> {
     const requestId = randomUUID();
-    const body = {
-      queue: source.queue,
-      session: session.id,
-      client_renews: true,
-      most,
-      wait_ms: wait,
-      attempts: terms.attempts,
-      value: this.#core.settings.label,
-      ...(terms.hasJobOptions && { enforce_time_limit: true, time_limit_ms: this.#options.timeLimit, isolate: true }),
-    };
-    const claim = (response: NextResponse): Attempt[] => {
-      const latest = (this.#terms = this.#readTerms(response));
-      return response.jobs?.map((job) => new Attempt(this.#host, session, source, latest, job)) ?? [];
-    };
+    const body = { ...this.#claimRequest(session, source, terms, most), wait_ms: wait };
+    const claim = (response: NextResponse): Attempt[] => this.#readClaims(session, source, most, response);
     try {
       const options = { requestId, wait, timeout: Infinity, signals: [this.#stopping.signal, session.ended] };
       return claim(await this.#core.transport.call(NEXT_PATH, body, options));
     } catch (error) {
       session.endIfExpired(error);
-      await this.#deliver(NEXT_PATH, { ...body, abandon: true }, [session.ended], requestId).then(
+      await this.#deliver(NEXT_PATH, { ...body, abandon: true }, [session.ended], { requestId }).then(
         (response) => giveBack(claim(response)),
         () => undefined,
       );
@@ -322,11 +383,13 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const received = now();
     const flush = (): Promise<unknown> => {
       const settling = [...this.#running.keys()].filter(({ isSettling }) => isSettling);
+      this.#outbox.release();
       return Promise.all([session.renewed(), ...settling.map(({ settled }) => settled.promise)]);
     };
     let started = 0;
     for (const attempt of batch) {
       const start = (): boolean => {
+        if (now() - received > OUTBOX_DELAY_MAX) this.#outbox.release();
         // The first job may start late, so that a busy process makes progress.
         const isLate = attempt.isStale || (started > 0 && now() - received > START_WITHIN);
         if (isLate || this.#stopping.signal.aborted || !session.isAlive()) return false;
@@ -337,7 +400,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       started++;
     }
     this.#batchMax = Math.min(Math.max(Math.floor((started * START_WITHIN) / (now() - received + 1)), 1), BATCH_MAX);
-    await giveBack(batch.slice(started));
+    if (started < batch.length) await this.#outbox.bypass(giveBack(batch.slice(started)));
   }
 
   #start(attempt: Attempt): void {
@@ -353,12 +416,13 @@ export class Worker<T = unknown> implements AsyncDisposable {
    * Retries a write until the server decides it, or until shortly after the grace period. The end of the session does not end the
    * retries: the server may still have the claim, and fences the write.
    */
-  async #deliver(path: string, body: object, until: Signals = [], requestId = randomUUID()): Promise<NextResponse> {
+  async #deliver(path: string, body: object, until: Signals = [], options: CallOptions = {}): Promise<NextResponse> {
+    const { requestId = randomUUID() } = options;
     const { transport } = this.#core;
     const signals = [...until, this.#graceOver.signal];
     while (!isAborted(signals)) {
       try {
-        return await transport.call(path, body, { requestId, timeout: Infinity, signals });
+        return await transport.call(path, body, { ...options, requestId, timeout: Infinity, signals });
       } catch (error) {
         if (!(error instanceof OutcomeUnknown) && error !== this.#graceOver.signal.reason) throw error;
         await sleep(RETRY_PAUSE, signals);

@@ -297,7 +297,7 @@ test("an acknowledgement whose response is lost is not reported as Lost", async 
   const queue = await newQueue(t, { endpoints: proxy.endpoint });
   await queue.push(1);
   const errors: unknown[] = [];
-  const worker = queue.work(Boolean, { onError: (error) => errors.push(error) });
+  const worker = queue.work((job) => job.setResult(unique(), ""), { onError: (error) => errors.push(error) });
   await drained(queue);
   await worker.stop();
   assert.deepEqual(errors, []);

@@ -24,7 +24,12 @@ export function server(): Promise<TestServer> {
 
 /** Returns a client of the shared server that is closed after the test. */
 export async function connect(t: TestContext, options: ClientOptions = {}): Promise<Client> {
-  const client = new Client({ endpoints: options.endpoints ?? (await server()).endpoint, logger: quiet, ...options });
+  const client = new Client({
+    endpoints: options.endpoints ?? (await server()).endpoint,
+    endpointOrder: "listed",
+    logger: quiet,
+    ...options,
+  });
   t.after(() => client.close());
   return client;
 }

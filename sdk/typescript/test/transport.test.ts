@@ -50,6 +50,13 @@ test("a large body is sent without 100 Continue", async (t) => {
   assert.equal(await kv.put("k", new Uint8Array(1 << 20)), 7n);
 });
 
+test("clients spread over their endpoints by default", async (t) => {
+  const members = await Promise.all([1, 2, 3].map(() => mock(t, (call) => call.reply(200, {}))));
+  const options = { endpoints: members.map(({ endpoint }) => endpoint), endpointOrder: undefined };
+  for (let clients = 0; clients < 60; clients++) await (await connect(t, options)).capabilities();
+  assert.ok(members.every(({ calls }) => calls.length > 0));
+});
+
 test("the client stays at the endpoint that it failed over to", async (t) => {
   const first = await mock(t, (call) => call.refuse("UNAVAILABLE"));
   const second = await mock(t, (call) => call.reply(200, {}));
