@@ -143,11 +143,12 @@ impl Context {
         Ok(self.renew_all(&[id]).await?[0])
     }
 
-    /// Like [`renew`](Self::renew), but may wait a few milliseconds to share its request with concurrent renewals.
+    /// Like [`renew`](Self::renew), but may wait briefly to share its request with concurrent renewals.
     pub(crate) async fn renew_in_batch(&self, id: i64) -> Result<i64, RpcError> {
         // On the leader, the lease must not expire while its renewal waits for the batch.
         self.lessor.extend(id);
-        self.renewals.renew(self, id).await
+        let ttl = self.core.lease_view().ttl(id).unwrap_or_default();
+        self.renewals.renew(self, id, ttl).await
     }
 
     /// Returns the exact TTL of a lease that was just renewed.

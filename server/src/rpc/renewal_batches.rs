@@ -3,6 +3,7 @@
 //! A batch is closed before it is sent, so a leader confirms each renewal after its request arrived. Batches do not wait for each
 //! other: a lost message delays only its own batch.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,11 @@ use super::error::RpcError;
 
 /// Minimum time between two batches. A renewal on a quiet member is sent at once.
 const INTERVAL: Duration = Duration::from_millis(5);
+/// Renewals per second from which batches are further apart. A batch costs the cluster as much CPU time as several renewals.
+const FREQUENT: usize = 32;
+/// Frequent renewals wait for at most their TTL divided by this, well before the lessor would count the lease as quiet.
+const TTL_DIVISOR: u32 = 100;
+const INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// Maximum number of renewals in a batch, which the leader processes without yielding.
 const BATCH_MAX: usize = 256;
 /// Time after which a batch is split up if a later one has succeeded. The renewal of a lease that is ending waits for the apply
@@ -39,21 +45,40 @@ struct State {
     open: Batch,
     /// Number of the open batch.
     number: u64,
-    /// The earliest time at which the open batch is sent, unless it is full.
-    due: Option<Instant>,
+    /// When the previous batch was closed.
+    closed_at: Option<Instant>,
+    /// The arrival times of the last [`FREQUENT`] renewals.
+    arrivals: VecDeque<Instant>,
 }
 
 #[derive(Default)]
 struct Batch {
+    /// When the batch is sent, unless it is full before.
+    due: Option<Instant>,
     ids: Vec<i64>,
     callers: Vec<oneshot::Sender<Result<i64, RpcError>>>,
 }
 
 impl State {
+    /// Records a renewal of a lease with this `ttl`, and returns the time by which to send it.
+    fn arrive(&mut self, now: Instant, ttl: Duration) -> Instant {
+        let is_frequent = self.arrivals.len() == FREQUENT
+            && self
+                .arrivals
+                .pop_front()
+                .is_some_and(|at| now - at < Duration::from_secs(1));
+        self.arrivals.push_back(now);
+        let interval = match is_frequent {
+            true => (ttl / TTL_DIVISOR).clamp(INTERVAL, INTERVAL_MAX),
+            false => INTERVAL,
+        };
+        self.closed_at.map_or(now, |at| at + interval)
+    }
+
     /// Closes the open batch, and returns it with its number.
     fn close(&mut self) -> (u64, Batch) {
         self.number += 1;
-        self.due = Some(Instant::now() + INTERVAL);
+        self.closed_at = Some(Instant::now());
         (self.number - 1, std::mem::take(&mut self.open))
     }
 }
@@ -64,8 +89,9 @@ impl RenewalBatches {
         self: &Arc<Self>,
         leases: &impl Renew,
         id: i64,
+        ttl: Duration,
     ) -> Result<i64, RpcError> {
-        match self.join(leases, id).await {
+        match self.join(leases, id, ttl).await {
             Ok(result) => result,
             // The batch was split up.
             Err(_) => Ok(Box::pin(leases.renew_all(&[id])).await?[0]),
@@ -77,21 +103,20 @@ impl RenewalBatches {
         self: &Arc<Self>,
         leases: &impl Renew,
         id: i64,
+        ttl: Duration,
     ) -> oneshot::Receiver<Result<i64, RpcError>> {
         let (caller, result) = oneshot::channel();
         let mut state = self.state.lock();
         state.open.ids.push(id);
         state.open.callers.push(caller);
-        let (size, due) = (state.open.ids.len(), state.due);
-        match due.filter(|due| size < BATCH_MAX && Instant::now() < *due) {
-            None => {
-                let (number, batch) = state.close();
-                tokio::spawn(Arc::clone(self).send(leases.clone(), number, batch));
-            }
-            Some(due) if size == 1 => {
-                tokio::spawn(Arc::clone(self).send_at(leases.clone(), state.number, due));
-            }
-            Some(_) => {}
+        let now = Instant::now();
+        let due = state.arrive(now, ttl);
+        if due <= now || state.open.ids.len() >= BATCH_MAX {
+            let (number, batch) = state.close();
+            tokio::spawn(Arc::clone(self).send(leases.clone(), number, batch));
+        } else if state.open.due.is_none_or(|planned| due < planned) {
+            state.open.due = Some(due);
+            tokio::spawn(Arc::clone(self).send_at(leases.clone(), state.number, due));
         }
         result
     }
@@ -147,6 +172,7 @@ mod tests {
 
     /// A lease whose renewal never returns.
     const STUCK: i64 = -1;
+    const TTL: Duration = Duration::from_secs(10);
     const LATENCY: Duration = Duration::from_millis(20);
 
     /// Records each request, and returns a lease's ID as its TTL.
@@ -169,7 +195,7 @@ mod tests {
 
     impl Leader {
         async fn renew(&self, id: i64) -> i64 {
-            self.batches.renew(self, id).await.unwrap()
+            self.batches.renew(self, id, TTL).await.unwrap()
         }
     }
 
@@ -181,6 +207,20 @@ mod tests {
         assert_eq!(ttls, Vec::from_iter(ids));
         let sizes: Vec<_> = leader.requests.lock().iter().map(Vec::len).collect();
         assert_eq!(sizes, [1, BATCH_MAX, 10]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn frequent_renewals_wait_for_a_hundredth_of_their_shortest_ttl() {
+        for ttl in [TTL, TTL / 10] {
+            let (leader, began) = (Leader::default(), Instant::now());
+            for id in 0..=BATCH_MAX as i64 {
+                drop(leader.batches.join(&leader, id, TTL));
+            }
+            let (_, last) =
+                tokio::join!(biased; leader.renew(1), leader.batches.renew(&leader, 2, ttl));
+            assert_eq!(last.unwrap(), 2);
+            assert_eq!(began.elapsed(), ttl / 100 + LATENCY);
+        }
     }
 
     #[tokio::test(start_paused = true)]
