@@ -2,6 +2,7 @@
 
 pub(crate) mod ack_timeout;
 pub mod chaos;
+pub(crate) mod client_capacity;
 pub mod clock;
 pub mod cluster_clock;
 pub(crate) mod cluster_version;

@@ -124,6 +124,8 @@ pub enum RpcError {
     OutOfService,
     /// This member is unhealthy, and did not start the call.
     RefusedOutOfService,
+    /// This member has no room for another session or stream.
+    MemberFull,
     QueueFull,
     /// The queue with this name has no room for the follow-ups of an acknowledgement.
     FollowUpQueueFull(Arc<str>),
@@ -409,6 +411,10 @@ impl RpcError {
             Self::ResponseEvicted => (
                 AlreadyExists,
                 "baton: this request was already applied, but its response is no longer stored",
+            ),
+            Self::MemberFull => (
+                Unavailable,
+                "baton: this member has no room for more sessions or streams: use another endpoint, and see `batonctl status`",
             ),
             Self::OutOfService | Self::RefusedOutOfService => (
                 Unavailable,
@@ -763,6 +769,7 @@ impl RpcError {
             // Each of these is returned before anything is proposed, or by a state machine that changed nothing.
             Self::NoLeader
             | Self::RefusedOutOfService
+            | Self::MemberFull
             | Self::NotLeader
             | Self::NotForLearner
             | Self::UnhealthyCluster

@@ -2,6 +2,7 @@
 
 mod deadlocks;
 mod fixture;
+mod full_member;
 mod limits;
 mod numbered_writers;
 mod permissions;

@@ -1,10 +1,12 @@
 //! HTTP request bodies, read with a size limit and a timeout.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, stream};
-use http::StatusCode;
+use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use tokio::runtime::Handle;
@@ -22,6 +24,18 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct RequestBody {
     /// `None` once the body has been fully read.
     incoming: Option<Incoming>,
+    read: Option<BodyRead>,
+}
+
+/// Request extension through which the connection learns that [`RequestBody::read`] has succeeded.
+#[derive(Clone, Debug, Default)]
+pub struct BodyRead(Arc<AtomicBool>);
+
+impl BodyRead {
+    /// Whether the whole body has been read.
+    pub fn is_complete(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 /// A failure to read a request body.
@@ -33,15 +47,16 @@ pub struct BodyError {
     pub reason: String,
 }
 
-impl From<Incoming> for RequestBody {
-    fn from(incoming: Incoming) -> Self {
-        Self {
-            incoming: (!incoming.is_end_stream()).then_some(incoming),
-        }
-    }
-}
-
 impl RequestBody {
+    /// Wraps the body of a request from a connection.
+    pub fn wrap(mut request: Request<Incoming>) -> Request<Self> {
+        let read = request.extensions_mut().remove();
+        request.map(|incoming| Self {
+            incoming: (!incoming.is_end_stream()).then_some(incoming),
+            read,
+        })
+    }
+
     /// Reads the whole body, which may be at most `bytes_max` long.
     ///
     /// # Errors
@@ -63,6 +78,9 @@ impl RequestBody {
         };
         let body = body?;
         self.incoming = None;
+        if let Some(read) = &self.read {
+            read.0.store(true, Ordering::Relaxed);
+        }
         Ok(body)
     }
 

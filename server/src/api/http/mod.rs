@@ -23,7 +23,7 @@ use crate::config::ETCD_VERSION;
 use crate::storage::state_hash::StateHash;
 use crate::telemetry::metrics::{self, Metrics};
 use access::Access;
-pub use body::{BodyError, RequestBody};
+pub use body::{BodyError, BodyRead, RequestBody};
 pub(crate) use call_error::CallError;
 use routes::Page;
 pub use routes::{MOUNTS, RPC_MOUNTS, is_rpc_path, page_paths};

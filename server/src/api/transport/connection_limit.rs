@@ -1,4 +1,4 @@
-//! Limits connections when file descriptors run low.
+//! Limits connections when file descriptors or the [memory for clients](client_capacity) run low.
 //!
 //! A member that cannot open its next WAL or state file must stop, so connections never take the last descriptors. The kernel
 //! allocates the lowest free number, so a new connection's descriptor is a lower bound on the number in use.
@@ -6,7 +6,7 @@
 //! Near the limit, each new connection evicts the oldest pending TLS handshake, and accepting pauses until that has closed;
 //! silent connections therefore cannot lock clients out. Without pending handshakes, the longest-idle connection is evicted,
 //! and its client reconnects on demand. If none is idle, new clients are rejected except for health checks and metrics, because
-//! restarting the member would not help.
+//! restarting the member would not help, and for the renewals and releases of sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +20,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::base::platform;
+use crate::base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
+use crate::base::{memory, platform};
 
 /// Descriptors reserved for files, as in etcd, capped at half the limit. A multi-gigabyte state store needs about 50 for open
 /// tables and compaction and another 50 while a snapshot replaces it; the WAL needs 10.
@@ -35,6 +36,10 @@ const PER_THREAD: u64 = 4;
 const IDLE_MIN: Duration = Duration::from_secs(10);
 /// Lifetime of a monitoring-only connection that sends no request.
 const MONITORING_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of monitoring-only connections if memory is ample.
+const MONITORING_MAX: u64 = 1024;
+/// Minimum time between two searches for idle connections, each of which visits all connections.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The open file limit is too low to serve clients.
@@ -77,6 +82,11 @@ struct Table {
     /// Time and connection count of the last descriptor shortage.
     crowded: Option<(Instant, usize)>,
     warned: Option<Instant>,
+    /// Number of monitoring-only connections.
+    monitoring_only: u64,
+    /// Candidates for eviction as of `scanned`, by the start of their idle time.
+    idle: BTreeSet<(Instant, u64)>,
+    scanned: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -85,6 +95,7 @@ struct Connection {
     /// Notified when the connection should close.
     close: Notify,
     is_monitoring_only: bool,
+    _charge: Charge,
 }
 
 #[derive(Debug)]
@@ -120,7 +131,9 @@ impl ConnectionLimiter {
         if limit < needed {
             return Err(TooFewFiles { limit, needed });
         }
-        Ok(Self::within(limit))
+        let limiter = Self::within(limit);
+        client_capacity::set_connections_max(limiter.shared.clients_end - needed / 3);
+        Ok(limiter)
     }
 
     /// Returns the number of open connections, including those of peers.
@@ -151,14 +164,22 @@ impl ConnectionLimiter {
         let mut table = self.shared.table.lock();
         // Start evicting early, so that idle connections close before the limit is reached.
         let is_near = in_use >= clients_end - clients_end / 8;
-        if table.must_evict(is_near) {
-            if table.evict_one() {
-                metrics::counter!("baton_idle_connections_closed_total").increment(1);
-            }
+        let is_out_of_memory = is_client && client_capacity::admit(Demand::Connection).is_err();
+        let has_evicted = if table.must_evict(is_near) {
             self.warn(&mut table);
+            table.evict_one()
+        } else {
+            // Idle connections must not keep new sessions out.
+            client_capacity::shortage(Demand::Session).is_some() && table.evict_idle()
+        };
+        if has_evicted {
+            metrics::counter!("baton_idle_connections_closed_total").increment(1);
         }
+        let is_monitoring_only = is_out_of_memory || is_client && in_use >= clients_end;
         let pages_end = clients_end + (end - clients_end) / 2;
-        if in_use >= if is_client { pages_end } else { end } {
+        if in_use >= if is_client { pages_end } else { end }
+            || is_monitoring_only && table.monitoring_only >= memory::scaled(MONITORING_MAX)
+        {
             count_refusal();
             return None;
         }
@@ -169,11 +190,14 @@ impl ConnectionLimiter {
                 is_closing: false,
             }),
             close: Notify::new(),
-            is_monitoring_only: is_client && in_use >= clients_end,
+            is_monitoring_only,
+            _charge: Charge::new(CONNECTION_BYTES),
         });
         let id = table.next_id;
         table.next_id += 1;
         table.connections.insert(id, Arc::clone(&connection));
+        table.monitoring_only += u64::from(is_monitoring_only);
+        client_capacity::set_connections(table.connections.len());
         Some(Slot {
             limiter: self.clone(),
             id,
@@ -221,7 +245,7 @@ impl ConnectionLimiter {
     }
 }
 
-/// Counts a client rejected for lack of descriptors.
+/// Counts a client rejected for lack of descriptors or memory.
 pub(super) fn count_refusal() {
     metrics::counter!("baton_connections_refused_total").increment(1);
 }
@@ -258,22 +282,36 @@ impl Table {
             self.evicting.insert(id);
             return true;
         }
-        let idle = self.connections.values().filter_map(|connection| {
-            let activity = connection.activity.lock();
-            let is_idle = activity.calls == 0 && !activity.is_closing;
-            is_idle.then_some((activity.idle_since, connection))
-        });
-        match idle.min_by_key(|(since, _)| *since) {
-            Some((since, connection)) if since.elapsed() >= IDLE_MIN => {
-                connection.evict();
-                true
-            }
-            _ => false,
+        self.evict_idle()
+    }
+
+    fn evict_idle(&mut self) -> bool {
+        let now = Instant::now();
+        if self.idle.is_empty() && self.scanned.is_none_or(|at| now - at >= SCAN_INTERVAL) {
+            let all = self.connections.iter();
+            let idle = all.filter_map(|(id, it)| Some((it.evictable_since(now)?, *id)));
+            (self.idle, self.scanned) = (idle.collect(), Some(now));
         }
+        while let Some((since, id)) = self.idle.pop_first() {
+            if let Some(connection) = self.connections.get(&id)
+                && connection.evictable_since(now) == Some(since)
+            {
+                connection.evict();
+                return true;
+            }
+        }
+        false
     }
 }
 
 impl Connection {
+    /// Returns the start of the connection's idle time, if that is long enough for an eviction.
+    fn evictable_since(&self, now: Instant) -> Option<Instant> {
+        let activity = self.activity.lock();
+        let is_idle = activity.calls == 0 && !activity.is_closing;
+        (is_idle && now - activity.idle_since >= IDLE_MIN).then_some(activity.idle_since)
+    }
+
     fn evict(&self) {
         self.activity.lock().is_closing = true;
         self.close.notify_one();
@@ -315,14 +353,17 @@ impl Slot {
     /// Marks the connection as busy until the result is dropped.
     pub(super) fn begin_call(&self) -> CallInProgress {
         self.connection.activity.lock().calls += 1;
-        CallInProgress(Arc::clone(&self.connection))
+        CallInProgress {
+            connection: Arc::clone(&self.connection),
+            _charge: Charge::new(CALL_BYTES),
+        }
     }
 
     /// Waits until the connection is evicted.
     pub(super) async fn closing(&self) {
         let close = self.connection.close.notified();
         if self.is_monitoring_only() {
-            let _ = tokio::time::timeout(MONITORING_TIMEOUT, close).await;
+            let _ = Box::pin(tokio::time::timeout(MONITORING_TIMEOUT, close)).await;
         } else {
             close.await;
         }
@@ -351,21 +392,26 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut table = self.limiter.shared.table.lock();
         table.connections.remove(&self.id);
+        table.monitoring_only -= u64::from(self.is_monitoring_only());
+        client_capacity::set_connections(table.connections.len());
         self.limiter.handshake_ended(&mut table, self.id);
     }
 }
 
 /// Keeps a connection from counting as idle.
 #[derive(Debug)]
-pub(super) struct CallInProgress(Arc<Connection>);
+pub(super) struct CallInProgress {
+    connection: Arc<Connection>,
+    _charge: Charge,
+}
 
 impl Drop for CallInProgress {
     fn drop(&mut self) {
-        let mut activity = self.0.activity.lock();
+        let mut activity = self.connection.activity.lock();
         activity.calls -= 1;
         activity.idle_since = Instant::now();
-        if self.0.is_monitoring_only {
-            self.0.close.notify_one();
+        if self.connection.is_monitoring_only {
+            self.connection.close.notify_one();
         }
     }
 }

@@ -7,7 +7,9 @@ mod authority;
 mod budgeted_body;
 mod connection_limit;
 mod grpc;
+mod http1;
 mod listen;
+mod read_ahead;
 mod thread_placement;
 mod threads;
 mod tls;
@@ -15,10 +17,12 @@ mod wake_batch;
 mod write_coalescing;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -30,9 +34,9 @@ use http::{HeaderMap, Method, Request, Response, Version};
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
@@ -42,6 +46,7 @@ use super::grpc::{AuthInterceptor, Route};
 use super::http::{CallError, Encrypted, Handler, Paths, RequestBody, UpgradeGuard, is_rpc_path};
 pub use crate::auth::ClientCertificate;
 use crate::base::ack_timeout::AckTimeout;
+use crate::base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
 use crate::config::Config;
 use crate::core::overload::Reservation;
 use crate::rpc::reason::with_reason;
@@ -56,6 +61,7 @@ use connection_limit::{CallInProgress, Slot};
 pub use connection_limit::{ConnectionLimiter, TooFewFiles};
 use listen::Socket;
 pub use listen::{Listener, bind};
+use read_ahead::ReadAhead;
 use thread_placement::Placement;
 pub use thread_placement::Runtimes;
 pub use threads::Threads;
@@ -229,15 +235,20 @@ where
     }
 }
 
-fn connection_builder(limits: &ConnectionLimits, spawner: Spawner) -> auto::Builder<Spawner> {
-    let mut builder = auto::Builder::new(spawner);
-    // Clients written in C look for the names of headers as Go writes them.
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        .title_case_headers(true);
-    builder
-        .http2()
+/// Serves an HTTP/2 connection. After setting `is_closing`, the caller must poll this future again.
+async fn serve_http2<F>(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    handle: impl Fn(Request<Incoming>) -> F + Unpin,
+    is_closing: &AtomicBool,
+    limits: &ConnectionLimits,
+    spawner: Spawner,
+) -> hyper::Result<()>
+where
+    F: Future<Output = Result<Response<Body>, h2::Error>> + Send + 'static,
+{
+    let _charge = Charge::new(HTTP2_BYTES);
+    let stream = TokioIo::new(Repaired::new(stream));
+    let mut connection = http2::Builder::new(spawner)
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -245,8 +256,16 @@ fn connection_builder(limits: &ConnectionLimits, spawner: Spawner) -> auto::Buil
         .max_pending_accept_reset_streams(RESET_STREAMS_PENDING_MAX)
         .max_header_list_size(HEADER_BYTES_MAX)
         .keep_alive_interval(limits.ping_interval)
-        .keep_alive_timeout(limits.ping_timeout);
-    builder
+        .keep_alive_timeout(limits.ping_timeout)
+        .serve_connection(stream, service_fn(handle));
+    let mut is_shut_down = false;
+    poll_fn(|context| {
+        if is_closing.load(Ordering::Relaxed) && !std::mem::replace(&mut is_shut_down, true) {
+            Pin::new(&mut connection).graceful_shutdown();
+        }
+        Pin::new(&mut connection).poll(context)
+    })
+    .await
 }
 
 /// State shared by all connections of a listener.
@@ -302,17 +321,20 @@ async fn handle_connection(
     slot: Slot,
     placement: Arc<Placement>,
 ) {
-    let mut closing = shared.closing.clone();
-    let opened = tokio::select! {
-        opened = tls::open(socket, &shared, &placement) => opened,
-        _ = closing.wait_for(|is_closing| *is_closing) => return,
-        () = slot.closing() => return,
-    };
-    let Some(opened) = opened else {
+    let _charge = shared.is_encrypted.then(|| Charge::new(TLS_BYTES));
+    let opening = Box::pin(async {
+        let mut closing = shared.closing.clone();
+        tokio::select! {
+            opened = tls::open(socket, &shared, &placement) => opened,
+            _ = closing.wait_for(|is_closing| *is_closing) => None,
+            () = slot.closing() => None,
+        }
+    });
+    let Some(opened) = opening.await else {
         return;
     };
     slot.end_handshake();
-    // Boxed separately, so that a connection uses little memory until its handshake completes.
+    // Each stage is boxed, so that a connection uses memory only for its current one.
     if let Err(error) = Box::pin(serve(opened, shared, slot, placement)).await {
         tracing::debug!(error, "a connection ended with an error");
     }
@@ -345,10 +367,9 @@ where
         placement: Arc::clone(&placement),
         alive: alive.clone(),
     };
-    let builder = connection_builder(&limits, spawner);
     let slot = Arc::new(slot);
     let is_closing = closing.clone();
-    let service = service_fn(|mut request| {
+    let handle = |mut request: Request<Incoming>| {
         let route = is_grpc(&request).then(|| handlers.routes.route(request.uri().path()));
         placement.expect(route.is_some_and(|route| route.method.is_brief));
         if let Some(certificate) = &certificate {
@@ -370,7 +391,7 @@ where
         }
         let ack_timeout = ack_timeout.clone();
         let call = slot.begin_call();
-        let response = match slot.is_monitoring_only() && !is_for_monitoring(&request) {
+        let response = match slot.is_monitoring_only() && !is_essential(&request) {
             true => Either::Left(ready(refuse(&request))),
             false => Either::Right(respond(protocols, &handlers, route, request)),
         };
@@ -384,11 +405,21 @@ where
                 _call: call,
             }))
         }))
-    });
-    let calls = Arc::clone(&slot);
-    let stream = CoalescingWriter::new(stream, move || calls.calls());
-    let stream = TokioIo::new(Repaired::new(stream));
-    let connection = builder.serve_connection_with_upgrades(stream, service);
+    };
+    let mut stream = Box::new(ReadAhead::new(stream));
+    let must_close = AtomicBool::new(false);
+    let connection = async {
+        let is_http2 = poll_fn(|context| match must_close.load(Ordering::Relaxed) {
+            true => Poll::Ready(Err(io::ErrorKind::Interrupted.into())),
+            false => stream.poll_starts_with(context, authority::PREFACE),
+        });
+        if !is_http2.await? {
+            return http1::serve(stream, &handle, &must_close).await;
+        }
+        let calls = Arc::clone(&slot);
+        let stream = CoalescingWriter::new(stream, move || calls.calls());
+        Ok(Box::pin(serve_http2(stream, &handle, &must_close, &limits, spawner)).await?)
+    };
     tokio::pin!(connection);
     tokio::select! {
         result = connection.as_mut() => return result,
@@ -397,17 +428,17 @@ where
         // A load balancer moves only new connections to another member.
         () = handlers.routes.until_clients_must_leave(), if protocols.are_for_clients() => {}
     }
-    connection.as_mut().graceful_shutdown();
+    must_close.store(true, Ordering::Relaxed);
     tokio::select! {
         result = connection.as_mut() => result,
-        () = slot.idle_for(IDLE_CLOSE_TIMEOUT) => Ok(()),
+        () = Box::pin(slot.idle_for(IDLE_CLOSE_TIMEOUT)) => Ok(()),
     }
 }
 
-/// Returns the response for a client that is rejected for lack of file descriptors.
+/// Returns the response for a client that is rejected for lack of memory or file descriptors.
 fn refuse(request: &Request<Incoming>) -> Response<Content> {
     const REASON: &str =
-        "this member has no file descriptors left for more clients; see the server log";
+        "this member has no file descriptors or memory left for more clients; see the server log";
     connection_limit::count_refusal();
     let status = with_reason(Status::unavailable(REASON), Reason::Unavailable);
     if is_grpc(request) {
@@ -446,7 +477,7 @@ fn respond(
         return Either::Left(response.map(|response| response.map(Content::Grpc)));
     }
     let response = match paths {
-        Some(paths) => (handlers.http)(paths, request.map(RequestBody::from)),
+        Some(paths) => (handlers.http)(paths, RequestBody::wrap(request)),
         None => {
             let mut response = Response::new(UnsyncBoxBody::default());
             *response.status_mut() = http::StatusCode::NOT_FOUND;
@@ -478,12 +509,17 @@ fn is_grpc(request: &Request<Incoming>) -> bool {
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Whether a monitoring-only connection may make this request: a gRPC health check, or a GET without an upgrade.
-fn is_for_monitoring(request: &Request<Incoming>) -> bool {
+/// Whether a monitoring-only connection may make this request: a gRPC health check, a GET without an upgrade, or a call
+/// without which a session would lose its holds or keep them too long.
+fn is_essential(request: &Request<Incoming>) -> bool {
     if is_grpc(request) {
         return request.uri().path() == "/grpc.health.v1.Health/Check";
     }
-    request.method() == Method::GET && !request.headers().contains_key(UPGRADE)
+    let is_of_session = matches!(
+        request.uri().path().strip_prefix("/v1/session/"),
+        Some("renew" | "release" | "release/batch" | "close")
+    );
+    (is_of_session || request.method() == Method::GET) && !request.headers().contains_key(UPGRADE)
 }
 
 /// A response body. The call counts as in progress until the body is dropped.

@@ -141,6 +141,10 @@ fn health_problems(report: &HealthReport) -> Vec<(Kind, Severity, String)> {
         };
         found.push((Kind::ClockSkew, Severity::Warning, rest));
     }
+    if !report.shortage.is_empty() {
+        let rest = format!("refuses new sessions, because {}", report.shortage);
+        found.push((Kind::MemberFull, Severity::Warning, rest));
+    }
     if report.saved_states > 0 {
         let rest = "has saved a diverged state, which may hold writes that the cluster lacks: review diverged/ in its data \
                     directory, then move the files elsewhere";

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use super::Coordinator;
 use super::common::lease::{Session, check_session, millis, safe_after_renewal};
 use crate::base::chaos::{Mutant, planted};
+use crate::base::client_capacity::{self, Demand};
 use crate::base::feature_level::WITH_SESSIONS;
 use crate::core::admission::txn_cost;
 use crate::rpc::error::RpcError;
@@ -42,6 +43,7 @@ pub(crate) async fn open(
         let why = format!("`label` has {size} bytes, but the maximum is {LABEL_BYTES_MAX}");
         return Err(RpcError::InvalidSessionRequest(why.into()));
     }
+    client_capacity::admit(Demand::Session).map_err(|_| RpcError::MemberFull)?;
     if !supports(coordinator, WITH_SESSIONS).await? {
         return Err(RpcError::SessionsUnsupported);
     }

@@ -20,6 +20,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::status::Tracked;
 use crate::base::chaos::{Mutant, planted};
+use crate::base::client_capacity::{Charge, HOLD_BYTES};
+use crate::base::clock::uptime;
 use crate::base::core_thread;
 use crate::coordination::common::events::Events;
 use crate::coordination::common::lease::{RENEWALS_PER_TTL, check_session};
@@ -30,6 +32,8 @@ use crate::rpc::error::RpcError;
 
 /// Maximum number of holds in one response.
 const BATCH_MAX: usize = 1000;
+/// Number of shared ticks per keepalive interval. Fewer ticks would save more wakeups, but delay other calls by longer bursts.
+const KEEPALIVE_TICKS: u128 = 64;
 
 struct Watch<'a> {
     coordinator: &'a Coordinator,
@@ -49,7 +53,8 @@ pub(crate) async fn watch(
     responses: &Responses<pb::WatchSessionResponse>,
 ) -> Result<(), RpcError> {
     let (core, lease) = (coordinator.core(), check_session(request.session)?);
-    core.read_barrier().await?;
+    // Brief steps are boxed here and below, so that an idle stream reserves no space for them.
+    Box::pin(core.read_barrier()).await?;
     let watch = Watch {
         coordinator,
         caller: coordinator.established(caller)?,
@@ -76,7 +81,7 @@ pub(crate) async fn watch(
         }));
     }
     let keepalive = (ttl / RENEWALS_PER_TTL).min(KEEPALIVE_INTERVAL);
-    let (holds, events) = watch.existing_holds().await?;
+    let (holds, events) = Box::pin(watch.existing_holds()).await?;
     tokio::select! {
         biased;
         () = coordinator.wait_queues.gone(&ended, opened_at) => Err(RpcError::LeaseNotFound),
@@ -84,6 +89,13 @@ pub(crate) async fn watch(
         Err(error) = watch.follow_all(holds, events) => Err(error),
         () = watch.send(responses, keepalive) => Ok(()),
     }
+}
+
+/// Returns the last tick within `interval` from now. Streams with the same interval share the ticks, and thus a thread's wakeups.
+fn next_keepalive(interval: Duration) -> Instant {
+    let tick = (interval.as_nanos() / KEEPALIVE_TICKS).max(1);
+    let since_tick = Duration::from_nanos((uptime().as_nanos() % tick) as u64);
+    Instant::now() + interval - since_tick
 }
 
 impl<'a> Watch<'a> {
@@ -137,7 +149,7 @@ impl<'a> Watch<'a> {
                 biased;
                 Some(followed) = following.next() => followed?,
                 () = events.ready() => {
-                    for record in self.new_records(&mut events).await? {
+                    for record in Box::pin(self.new_records(&mut events)).await? {
                         following.extend(self.track(Some(record))?.map(|it| self.follow(it, None)));
                     }
                 }
@@ -161,10 +173,11 @@ impl<'a> Watch<'a> {
         hold: Tracked<'a>,
         known: Option<pb::HoldStatus>,
     ) -> Result<(), RpcError> {
+        let _charge = Charge::new(HOLD_BYTES);
         let known = match known {
             Some(known) => known,
             None => {
-                let status = hold.status().await?;
+                let status = Box::pin(hold.status()).await?;
                 // Acquire has returned the same, and an uncontended lock should cost the client no more than that.
                 if !hold.stored.record.is_immediate || status.draining {
                     self.report(status.clone());
@@ -200,7 +213,7 @@ impl<'a> Watch<'a> {
                 statuses.take(BATCH_MAX).collect()
             };
             let claims = (Instant::now() >= keepalive_at).then(|| {
-                keepalive_at = Instant::now() + keepalive;
+                keepalive_at = next_keepalive(keepalive);
                 self.claims()
             });
             if holds.is_empty() && claims.is_none() {

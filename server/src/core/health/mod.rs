@@ -23,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use super::Core;
 use super::overload::BULK_FLUSH_BYTES;
 use crate::base::chaos::{Mutant, planted};
+use crate::base::client_capacity::recent_shortage;
 use crate::base::clock::{millis, unix_time};
 use crate::base::cluster_clock::{ClusterClock, SKEW_MAX_MS};
 use delay::Delay;
@@ -108,7 +109,7 @@ impl Core {
             is_out_of_service: verdict.is_out_of_service,
             leader_term: if view.leads { view.term } else { 0 },
             saved_states: health.saved_states.load(Ordering::Relaxed),
-            shortage: String::new(),
+            shortage: recent_shortage().map_or_else(String::new, |it| it.to_string()),
         }
     }
 

@@ -11,7 +11,7 @@ use baton_state_machine::{ApplyError, CompactionPoint, HistorySize, HistorySurve
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 
-use crate::base::{memory, new_cluster};
+use crate::base::{client_capacity, memory, new_cluster};
 use crate::config::{AutoCompaction, Compaction};
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
@@ -157,6 +157,7 @@ pub(super) async fn run(core: &Core, compactor: &Compactor, settings: Compaction
         tokio::time::sleep(POLL_INTERVAL).await;
         let (pressure, is_enabled) = {
             let state = core.state().read();
+            client_capacity::update_budget(state.live_memory() + state.history_memory());
             let pressure = Pressure {
                 quota: Usage {
                     used: state.size_bytes(),

@@ -408,11 +408,15 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "baton_idle_connections_closed_total",
-        "Idle connections closed because file descriptors were running out.",
+        "Idle connections closed because file descriptors or memory were running out.",
     ),
     (
         "baton_connections_refused_total",
-        "Connections and calls refused because there were no file descriptors left.",
+        "Connections and calls refused because file descriptors or memory had run out.",
+    ),
+    (
+        "baton_sessions_refused_total",
+        "New sessions and streams refused because file descriptors or memory were running out.",
     ),
     (
         "baton_responses_aborted_total",
@@ -510,6 +514,14 @@ const GAUGES: &[(&str, &str)] = &[
     (
         "baton_diverged_states_saved",
         "Diverged states in this member's data directory that await review.",
+    ),
+    (
+        "baton_client_memory_bytes",
+        "Estimated memory used by connections, calls and streams.",
+    ),
+    (
+        "baton_client_memory_limit_bytes",
+        "Memory that clients may use; 0 if the memory limit is unknown. New sessions are refused from two thirds of it.",
     ),
     (
         "baton_history_memory_bytes",

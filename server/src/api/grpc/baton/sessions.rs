@@ -48,6 +48,7 @@ pub(super) async fn hold(
     caller: Caller,
     request: Request<pb::HoldRequest>,
 ) -> Streamed<pb::HoldResponse> {
+    super::stream::admit()?;
     let requires_leader = metadata::requires_leader(request.metadata());
     let end = metadata::stream_end(coordinator.core().clone(), requires_leader);
     // A separate task, so that the lease is revoked again if the call is cancelled during the grant.

@@ -6,6 +6,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
+use crate::base::client_capacity::{self, Demand};
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
@@ -45,9 +46,15 @@ impl Call {
     }
 }
 
+/// Checks that this member has room for another stream.
+pub(super) fn admit() -> Result<(), RpcError> {
+    client_capacity::admit(Demand::Stream).map_err(|_| RpcError::MemberFull)
+}
+
 /// Serves a [`Call`] from a task until the client disconnects.
 macro_rules! serve {
     ($call:expr, |$coordinator:ident, $caller:ident, $responses:ident| $work:expr) => {{
+        super::stream::admit()?;
         let call = $call;
         let (sender, receiver) = tokio::sync::mpsc::channel(super::stream::RESPONSE_BUFFER);
         tokio::spawn(crate::base::core_thread::pausable(async move {

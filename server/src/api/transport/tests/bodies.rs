@@ -55,7 +55,7 @@ impl Client {
 }
 
 /// Connects to a server that responds with `handler`.
-async fn connect(handler: Handler) -> DuplexStream {
+pub(super) async fn connect(handler: Handler) -> DuplexStream {
     let limiter = ConnectionLimiter::within(u64::MAX);
     let (mut handlers, _) = handlers(limiter.clone()).await;
     handlers.http = handler;
@@ -71,7 +71,7 @@ async fn connect(handler: Handler) -> DuplexStream {
 }
 
 /// Returns a handler that echoes the request body.
-fn echo() -> Handler {
+pub(super) fn echo() -> Handler {
     Arc::new(|_, request| {
         Box::pin(async {
             match request.into_body().read(LIMIT).await {

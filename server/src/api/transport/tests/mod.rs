@@ -2,6 +2,7 @@
 
 mod advisories;
 mod bodies;
+mod keep_alive;
 mod tls;
 
 use std::net::TcpStream;

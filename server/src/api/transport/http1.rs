@@ -1,0 +1,313 @@
+//! Serves HTTP/1 connections, and frees hyper's state while they wait.
+//!
+//! hyper keeps two 8 KiB buffers per connection, and the connections of an SDK session nearly always wait: for the next renewal, or
+//! for the next message of a stream. So a connection leaves hyper once a request is fully read and everything written is flushed.
+//! The remaining chunks of a stream are written here, and the next request gets a new instance of hyper, which does all parsing.
+
+use std::future::poll_fn;
+use std::io::{self, Write};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryFutureExt;
+use http::header::{CONNECTION, CONTENT_LENGTH};
+use http::{Method, Request, Response, StatusCode, Version};
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::time::{Instant, sleep};
+use tower::BoxError;
+
+use super::Body;
+use super::read_ahead::ReadAhead;
+use crate::api::http::BodyRead;
+use crate::base::client_capacity::{Charge, HTTP1_REQUEST_BYTES};
+
+/// Time after which a connection without a request is closed. Equals hyper's timeout for the head of a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The ready chunks of a stream are combined into writes of about this size.
+const WRITE_BYTES: usize = 64 << 10;
+
+/// hyper's progress with a response, as its body and the socket observe it.
+#[derive(Default)]
+struct Progress {
+    phase: Phase,
+    /// hyper has flushed the socket since it last got something to write.
+    is_flushed: bool,
+    /// The body that hyper dropped in [`Phase::Streaming`].
+    rest: Option<Box<Body>>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    /// The connection must stay with hyper.
+    #[default]
+    Busy,
+    /// A chunked response waits for its next chunk.
+    Streaming,
+    /// The response has ended.
+    Complete,
+}
+
+/// Serves requests until the connection ends. After setting `is_closing`, the caller must poll this future again.
+pub(super) async fn serve<S, F>(
+    stream: Box<ReadAhead<S>>,
+    handle: &(impl Fn(Request<Incoming>) -> F + Sync),
+    is_closing: &AtomicBool,
+) -> Result<(), BoxError>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    F: Future<Output = Result<Response<Body>, h2::Error>> + Send,
+{
+    let progress = Arc::default();
+    let mut socket = TrackedSocket { stream, progress };
+    let mut idle = pin!(sleep(IDLE_TIMEOUT));
+    loop {
+        socket = match Box::pin(serve_with_hyper(socket, handle, is_closing)).await? {
+            Some(socket) => socket,
+            None => return Ok(()),
+        };
+        let rest = std::mem::take(&mut *socket.progress.lock()).rest;
+        if let Some(body) = rest {
+            write_chunks(&mut socket.stream, body).await?;
+        }
+        idle.as_mut().reset(Instant::now() + IDLE_TIMEOUT);
+        let has_request = poll_fn(|context| {
+            if is_closing.load(Ordering::Relaxed) {
+                return Poll::Ready(Ok(false));
+            }
+            match socket.stream.poll_fill(context, 1) {
+                Poll::Pending => idle.as_mut().poll(context).map(|()| Ok(false)),
+                filled => filled,
+            }
+        });
+        if !has_request.await? {
+            // A TLS shutdown writes, so it blocks if the client does not read.
+            let shutdown = tokio::time::timeout(IDLE_TIMEOUT, socket.shutdown());
+            return Ok(Box::pin(shutdown).await??);
+        }
+    }
+}
+
+/// Returns the socket once the connection can leave hyper, or `None` if it has ended or was upgraded.
+async fn serve_with_hyper<S, F>(
+    socket: TrackedSocket<S>,
+    handle: &(impl Fn(Request<Incoming>) -> F + Sync),
+    is_closing: &AtomicBool,
+) -> hyper::Result<Option<TrackedSocket<S>>>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    F: Future<Output = Result<Response<Body>, h2::Error>> + Send,
+{
+    let _charge = Charge::new(HTTP1_REQUEST_BYTES);
+    let progress = Arc::clone(&socket.progress);
+    let service = service_fn(|mut request| {
+        let track = track(&mut request, Arc::clone(&progress));
+        handle(request).map_ok(track)
+    });
+    // Clients written in C look for the names of headers as Go writes them.
+    let mut connection = Builder::new()
+        .timer(TokioTimer::new())
+        .title_case_headers(true)
+        .serve_connection(TokioIo::new(socket), service)
+        .with_upgrades();
+    let mut is_shut_down = false;
+    let can_leave = poll_fn(|context| {
+        if is_closing.load(Ordering::Relaxed) && !std::mem::replace(&mut is_shut_down, true) {
+            Pin::new(&mut connection).graceful_shutdown();
+        }
+        let polled = Pin::new(&mut connection).poll(context);
+        let progress = progress.lock();
+        match polled.is_pending() && progress.phase != Phase::Busy && progress.is_flushed {
+            true => Poll::Ready(Ok(true)),
+            false => polled.map_ok(|()| false),
+        }
+    });
+    if !can_leave.await? {
+        return Ok(None);
+    }
+    Ok(connection.into_parts().map(|parts| {
+        let mut socket = parts.io.into_inner();
+        socket.stream.unread(&parts.read_buf);
+        socket
+    }))
+}
+
+/// Records the start of a request. The returned function makes the response report its progress, unless hyper has more to do
+/// afterwards: to skip the rest of the request body, or to close or upgrade the connection.
+fn track(
+    request: &mut Request<Incoming>,
+    progress: Arc<Mutex<Progress>>,
+) -> impl FnOnce(Response<Body>) -> Response<TrackedBody> + use<> {
+    *progress.lock() = Progress::default();
+    let mut options = request.headers().get_all(CONNECTION).iter();
+    let is_ordinary = request.version() == Version::HTTP_11
+        && [Method::GET, Method::POST].contains(request.method())
+        && options.all(|it| it.as_bytes().eq_ignore_ascii_case(b"keep-alive"));
+    let (is_empty, read) = (request.body().is_end_stream(), BodyRead::default());
+    request.extensions_mut().insert(read.clone());
+    move |response| {
+        let headers = response.headers();
+        let can_leave =
+            is_ordinary && (is_empty || read.is_complete()) && !headers.contains_key(CONNECTION);
+        let is_chunked = response.status() == StatusCode::OK
+            && !headers.contains_key(CONTENT_LENGTH)
+            && response.body().size_hint().exact().is_none();
+        progress.lock().is_flushed = false;
+        response.map(|body| TrackedBody {
+            body: Some(body),
+            is_chunked,
+            progress: can_leave.then_some(progress),
+        })
+    }
+}
+
+/// Writes the rest of a chunked response. Fails as soon as the client disconnects.
+async fn write_chunks<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: &mut ReadAhead<S>,
+    body: Box<Body>,
+) -> Result<(), BoxError> {
+    let (mut body, mut output, mut written) = (Some(body), Vec::new(), 0);
+    poll_fn(|context| {
+        if stream.poll_fill(context, 1)? == Poll::Ready(false) {
+            return Poll::Ready(Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()));
+        }
+        loop {
+            let mut is_waiting = false;
+            while let Some(frames) = body.as_mut().filter(|_| output.len() < WRITE_BYTES) {
+                match Pin::new(frames).poll_frame(context)? {
+                    Poll::Ready(Some(frame)) => {
+                        // An empty chunk would end the response.
+                        if let Some(data) = frame.data_ref().filter(|data| !data.is_empty()) {
+                            put_chunk(&mut output, data)?;
+                        }
+                    }
+                    Poll::Ready(None) => {
+                        put_chunk(&mut output, &[])?;
+                        body = None;
+                    }
+                    Poll::Pending => {
+                        is_waiting = true;
+                        break;
+                    }
+                }
+            }
+            while written < output.len() {
+                match ready!(Pin::new(&mut *stream).poll_write(context, &output[written..]))? {
+                    0 => return Poll::Ready(Err(io::Error::from(io::ErrorKind::WriteZero).into())),
+                    count => written += count,
+                }
+            }
+            (output, written) = (Vec::new(), 0);
+            ready!(Pin::new(&mut *stream).poll_flush(context))?;
+            match body {
+                None => return Poll::Ready(Ok(())),
+                Some(_) if is_waiting => return Poll::Pending,
+                Some(_) => {}
+            }
+        }
+    })
+    .await
+}
+
+fn put_chunk(output: &mut Vec<u8>, data: &[u8]) -> io::Result<()> {
+    const FRAMING_BYTES_MAX: usize = 20;
+    output.reserve(data.len() + FRAMING_BYTES_MAX);
+    write!(output, "{:X}\r\n", data.len())?;
+    output.extend_from_slice(data);
+    output.extend_from_slice(b"\r\n");
+    Ok(())
+}
+
+/// A response body that updates [`Progress`].
+struct TrackedBody {
+    /// `None` only while it is dropped.
+    body: Option<Body>,
+    is_chunked: bool,
+    progress: Option<Arc<Mutex<Progress>>>,
+}
+
+impl hyper::body::Body for TrackedBody {
+    type Data = Bytes;
+    type Error = tonic::Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, tonic::Status>>> {
+        let body = self.body.as_mut().expect("not dropped");
+        let polled = Pin::new(body).poll_frame(context);
+        if let Some(progress) = self.progress.as_ref().filter(|_| self.is_chunked) {
+            match polled {
+                Poll::Pending => progress.lock().phase = Phase::Streaming,
+                Poll::Ready(_) => *progress.lock() = Progress::default(),
+            }
+        }
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().expect("not dropped").is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.as_ref().expect("not dropped").size_hint()
+    }
+}
+
+impl Drop for TrackedBody {
+    fn drop(&mut self) {
+        if let Some(mut progress) = self.progress.as_ref().map(|it| it.lock()) {
+            progress.is_flushed = false;
+            match progress.phase {
+                Phase::Streaming => progress.rest = self.body.take().map(Box::new),
+                _ => progress.phase = Phase::Complete,
+            }
+        }
+    }
+}
+
+/// A socket that updates [`Progress::is_flushed`]. hyper flushes it only when its own buffer is empty.
+struct TrackedSocket<S> {
+    stream: Box<ReadAhead<S>>,
+    progress: Arc<Mutex<Progress>>,
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for TrackedSocket<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedSocket<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.progress.lock().is_flushed = false;
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.stream).poll_flush(context);
+        self.progress.lock().is_flushed = flushed.is_ready();
+        flushed
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.progress.lock().is_flushed = false;
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
