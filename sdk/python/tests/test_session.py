@@ -159,6 +159,8 @@ def serve_slowly(request):
         return reply({"session": "1", "ttl_ms": 600_000, "safe_ms": 600_000})
     if request.path == "/v1/session/watch":
         return refusal("OVERLOADED")
+    if request.path.endswith("/batch"):
+        return refusal("UNSUPPORTED")
     time.sleep(0.5 if request.path == "/v1/session/acquire" else 0)
     return reply({"state": "HELD", "fencing_token": "1"})
 

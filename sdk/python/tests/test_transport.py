@@ -187,6 +187,8 @@ def test_concurrent_calls_share_one_login_after_the_token_expires():
         if request.path == "/v3/auth/authenticate":
             tokens.append(f"token{len(tokens)}")
             return reply({"token": tokens[-1]})
+        if request.path.endswith("/batch"):
+            return refusal("UNSUPPORTED")
         return refusal("UNAUTHENTICATED") if request.headers["Authorization"] == "token0" else SEVEN
 
     with Mock(script) as mock, baton.Client(mock.endpoint, user="u:p") as client:

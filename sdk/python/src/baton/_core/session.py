@@ -388,6 +388,7 @@ class Session:
         body = {**body, "session": self.id, "id": str(entry.id)}
         request = Request("/v1/session/acquire", body, deadline=deadline, latest=latest, until=(self.ended, *until))
         request.on_send = lambda: setattr(entry, "sent", True)
+        request.may_block = "priority" in body
         try:
             entry.merge(await self._transport.send(request), streamed=False)
         except (Busy, Conflict) as error:
@@ -465,7 +466,7 @@ class Session:
     async def _send_release(self, entry: Entry, *, report: bool) -> bool:
         try:
             body = {"session": self.id, "id": str(entry.id)}
-            response = await self._transport.send(Request("/v1/session/release", body, latest=math.inf))
+            response = await self._transport.send(Request("/v1/session/release", body))
         except Lost as error:
             if report and not self.error():
                 entry.lose(error)

@@ -127,16 +127,18 @@ async def wait_any(deadline: float, *events: Signal | asyncio.Future[Any]) -> bo
                 event.remove_done_callback(wake)
 
 
+async def wait_for_io(deadline: float, *events: Signal | asyncio.Future[Any]) -> bool:
+    """Like `wait_any`, but allows for a response that arrived in time, and that a blocked loop has not read yet."""
+    return await wait_any(deadline, *events) or (now() - deadline > _STALL and await wait_any(now() + _STALL, *events))
+
+
 async def race(work: Coroutine[Any, Any, T], deadline: float, *signals: Signal) -> T:
     """Runs `work`, or cancels it and raises `Expired` at the deadline or `Interrupted` at a signal."""
     task = asyncio.ensure_future(work)
     # The caller may be cancelled just as the task fails.
     task.add_done_callback(lambda _: task.cancelled() or task.exception())
     try:
-        signalled = await wait_any(deadline, task, *signals)
-        if not signalled and now() - deadline > _STALL:
-            # The response may have arrived in time, and not have been read yet.
-            signalled = await wait_any(now() + _STALL, task, *signals)
+        signalled = await wait_for_io(deadline, task, *signals)
     finally:
         if task.cancel():
             await wait_any(math.inf, task)
@@ -161,8 +163,8 @@ class Slots:
         self._free = count
         self._waiters: deque[Signal] = deque()
 
-    async def acquire(self, deadline: float | Callable[[], float]) -> bool:
-        """Takes a slot, or returns False at the deadline. A function can postpone the deadline during the wait."""
+    async def acquire(self, deadline: float | Callable[[], float], *until: Signal) -> bool:
+        """Takes a slot, or returns False at the deadline or a signal. A function can postpone the deadline."""
         if self._free > 0:
             self._free -= 1
             return True
@@ -170,7 +172,7 @@ class Slots:
         self._waiters.append(turn)
         due = deadline if callable(deadline) else lambda: deadline
         try:
-            while not await wait_any(due(), turn) and now() < due():
+            while not await wait_any(due(), turn, *until) and now() < due():
                 pass
         except asyncio.CancelledError:
             if turn.is_set():

@@ -11,12 +11,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, Unavailable, Unsupported
-from . import wire
+from . import batch, wire
+from .batch import Batch, Batcher
 from .config import Config, Endpoint
 from .dial import Address, Dialer
 from .http import Connection
 from .log import log
-from .timing import Expired, Interrupted, Signal, Slots, backoff, now, race, wait_any
+from .timing import Expired, Interrupted, Signal, Slots, backoff, now, race, wait_any, wait_for_io
 from .wire import Json
 
 ATTEMPT_TIMEOUT = 1.5
@@ -26,6 +27,8 @@ _POOL_SIZE = 8
 # as long.
 _CONGESTION_FACTOR = 20
 _CONGESTION_DELAY_MAX = 5.0
+# Time for which calls are sent alone after an older member or a proxy has refused a batch.
+_UNBATCHED_PERIOD = 60.0
 _LOGIN = "/v3/auth/authenticate"
 # The server accepts the expired token of a live session on these paths, so they do not wait for a login.
 _RENEWALS = ("/v1/session/renew", "/v1/shards/sync")
@@ -44,7 +47,7 @@ _REASON_OF_CODE = {
 
 def request_id() -> dict[str, str]:
     """Returns the header that makes the retries of a write idempotent."""
-    return {"Grpc-Metadata-Baton-Request-Id": os.urandom(16).hex()}
+    return {batch.REQUEST_ID: os.urandom(16).hex()}
 
 
 def max_silence(keepalive: float = KEEPALIVE) -> float:
@@ -63,17 +66,18 @@ class Pool:
         self.calls = 0
         self._idle: list[tuple[Endpoint, Connection]] = []
 
-    async def reserve(self, deadline: float, timeout: float, latest: float) -> float | None:
-        """Takes a slot and returns the call's new deadline, or None if that passes first.
+    def postpone(self, request: Request) -> float:
+        """Updates and returns a call's deadline. The wait behind calls that are being served does not count."""
+        if self.responded > request.queued:
+            latest = math.inf if request.deadline is None else request.latest
+            request.due = max(request.due, min(request.due + self.responded - request.queued, latest))
+            request.queued = self.responded
+        return request.due
 
-        A backlog that is being served is not an outage, so each response restarts `timeout`, up to `latest`.
-        """
-        queued = now()
-
-        def postponed() -> float:
-            return max(deadline, min(self.responded + timeout, latest)) if self.responded > queued else deadline
-
-        return postponed() if await self.slots.acquire(postponed) else None
+    def dequeue(self, request: Request) -> None:
+        """Records that a call has got its turn."""
+        self.postpone(request)
+        request.queued, request.began = math.inf, now()
 
     def take(self, endpoint: Endpoint) -> Connection | None:
         while self._idle:
@@ -94,7 +98,7 @@ class Pool:
             self._idle.pop()[1].close()
 
 
-@dataclass
+@dataclass(eq=False)
 class Request:
     """One call, with the state that its attempts share."""
 
@@ -105,12 +109,14 @@ class Request:
     write: bool = False
     # Default: after the command timeout.
     deadline: float | None = None
-    # How far a backlog of other calls may postpone the deadline. Default: not at all.
+    # How far a backlog of other calls may postpone `deadline`. The default deadline has no such limit.
     latest: float = -math.inf
     # Signals that end the call with `Interrupted`.
     until: Sequence[Signal] = ()
     # Renewals and logins never queue behind other calls.
     urgent: bool = False
+    # Keeps the call out of batches, which it could delay.
+    may_block: bool = False
     # Time for which the server may hold back the response to a long poll.
     wait: float = 0
     # Whether retries send a `wait_ms` of 0, because the response extends a deadline that is approaching.
@@ -134,6 +140,19 @@ class Request:
     address: Address | None = None
     # How long the latest new connection took to open.
     connecting: float = 0
+    # The HTTP status of the latest response.
+    status: int = 0
+    encoded: bytes = field(default=b"", repr=False)
+    # The current deadline.
+    due: float = math.inf
+    # Since when the current attempt has waited for its turn, and when it got it. Each is infinite at other times.
+    queued: float = math.inf
+    began: float = math.inf
+
+    def note_send(self) -> None:
+        if self.on_send:
+            self.on_send()
+        self.in_doubt += 1
 
 
 class _Refused(Exception):
@@ -155,6 +174,8 @@ class Transport:
         self._config = config
         self._dialer = Dialer(config)
         self._short, self._long, self._urgent = Pool(_POOL_SIZE), Pool(math.inf), Pool(math.inf)
+        self._batchers = {path: Batcher() for path in batch.PATHS}
+        self._unbatched_until = -math.inf
         self._index = 0
         # Fires when the client leaves the current endpoint.
         self._left = Signal()
@@ -197,13 +218,13 @@ class Transport:
         if self._closed.is_set():
             raise Closed("the client is closed")
         try:
-            body = json.dumps(request.body, allow_nan=False).encode() + request.trailer
+            request.encoded = json.dumps(request.body, allow_nan=False).encode() + request.trailer
         except (TypeError, ValueError) as error:
             raise Invalid(f"invalid argument for {request.path}: {error}") from None
         pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
         pool.calls += 1
         try:
-            return await race(self._retry(request, body, pool), math.inf, self._closed, *request.until)
+            return await self._retry(request, pool)
         except Interrupted:
             if not self._closed.is_set():
                 raise
@@ -213,34 +234,39 @@ class Transport:
         finally:
             pool.calls -= 1
 
-    async def _retry(self, request: Request, body: bytes, pool: Pool) -> Json:
-        timeout = self._config.command_timeout
-        deadline = now() + timeout if request.deadline is None else request.deadline
+    async def _retry(self, request: Request, pool: Pool) -> Json:
+        """Runs in the caller's task, so each wait must end at the signals in `stops`."""
+        stops = (self._closed, *request.until)
+        request.due = now() + self._config.command_timeout if request.deadline is None else request.deadline
         endpoints = self._config.endpoints
         tried: set[Endpoint] = set()
         hopeless: set[Endpoint] = set()
         rounds, reason = 0, ""
-        while now() < deadline:
-            if request.deferral and not await self._defer(min(deadline, now() + request.deferral)):
-                continue
-            token = await self._authorize(request, deadline)
-            if token is None or (postponed := await pool.reserve(deadline, timeout, request.latest)) is None:
+        while True:
+            if any(map(Signal.is_set, stops)):
+                raise Interrupted
+            if now() >= request.due:
                 break
-            deadline = postponed
-            endpoint, left, began = endpoints[self._index], self._left, now()
+            if request.deferral and not await race(self._defer(request), math.inf, *stops):
+                continue
+            token = "" if request.path == _LOGIN else self._token
+            if token is None and (token := await race(self._authorize(request), math.inf, *stops)) is None:
+                break
+            endpoint, left = endpoints[self._index], self._left
             try:
-                response = await self._attempt(request, body, token, pool, endpoint, deadline, left)
+                response = await self._attempt_in_turn(request, token, pool, endpoint, left)
             except _Reopen as broken:
                 if request.on_break:
                     request.on_break(str(broken))
-                deadline, request.timeouts = math.inf, 0
-                rounds = rounds + 1 if now() - began < 1 else 0
+                request.due, request.timeouts = math.inf, 0
+                rounds = rounds + 1 if now() - request.began < 1 else 0
             except Interrupted:
                 continue
             except Expired:
                 request.timeouts += 1
                 # An attempt that had only the last moments of its call says nothing about the endpoint.
-                if now() < deadline or now() - began >= min(request.attempt_timeout, self._config.command_timeout / 2):
+                conclusive = min(request.attempt_timeout, self._config.command_timeout / 2)
+                if now() < request.due or now() - request.began >= conclusive:
                     self._leave(endpoint, request.address, left, "timed out")
             except OSError as error:
                 self._leave(endpoint, request.address, left, _describe(error))
@@ -271,14 +297,13 @@ class Transport:
                 self._note_response(request, pool, left)
                 return response
             finally:
-                pool.slots.release()
                 if request.waits_once and request.wait:
-                    request.wait, body = 0, json.dumps({**request.body, "wait_ms": 0}).encode()
+                    request.wait, request.encoded = 0, json.dumps({**request.body, "wait_ms": 0}).encode()
             if len(hopeless) == len(endpoints):
                 break
             if endpoints[self._index] in tried:
                 tried.clear()
-                await wait_any(min(deadline, now() + min(backoff(rounds), request.attempt_timeout / 2)))
+                await wait_any(min(request.due, now() + min(backoff(rounds), request.attempt_timeout / 2)), *stops)
                 rounds += 1
             else:
                 tried.add(endpoint)
@@ -287,21 +312,86 @@ class Transport:
         kind = Unsupported if reason == "UNSUPPORTED" and len(hopeless) == len(endpoints) else Unavailable
         raise kind(f"no endpoint served {request.path}: {self.describe_failures()}", reason)
 
-    async def _defer(self, limit: float) -> bool:
+    async def _defer(self, request: Request) -> bool:
         """Lets renewals reconnect first. Returns whether a deferred stream may open now."""
-        if not await wait_any(limit, self._proven):
+        if not await wait_any(min(request.due, now() + request.deferral), self._proven):
             return not self._urgent.calls
         return not await wait_any(self._settled, self._left)
 
-    async def _attempt(
-        self, request: Request, body: bytes, token: str, pool: Pool, endpoint: Endpoint, deadline: float, left: Signal
+    async def _attempt_in_turn(
+        self, request: Request, token: str, pool: Pool, endpoint: Endpoint, left: Signal
     ) -> Json:
-        headers = {**request.headers, **({"Authorization": token} if token else {})}
-        if request.on_message:
-            headers["Grpc-Metadata-Hasleader"] = "true"
+        """Makes one attempt, in a batch if the path has other calls. After `Interrupted`, the call may try again."""
+        request.queued, request.began = now(), math.inf
+        batcher = self._batchers.get(request.path)
+        if not batcher or request.queued < self._unbatched_until or not batch.fits(request):
+            return await self._attempt_alone(request, token, pool, endpoint, left)
+        batcher.calls += 1
+        try:
+            if batcher.calls == 1:
+                return await self._attempt_alone(request, token, pool, endpoint, left)
+            joined = batcher.join(request, (token, left), lambda full: self._send_batch(full, token, endpoint, left))
+            return await self._await_batch(request, joined)
+        finally:
+            batcher.calls -= 1
+
+    async def _attempt_alone(self, request: Request, token: str, pool: Pool, endpoint: Endpoint, left: Signal) -> Json:
+        if not await pool.slots.acquire(lambda: pool.postpone(request), self._closed, *request.until):
+            raise Interrupted
+        try:
+            pool.dequeue(request)
+            if left.is_set():
+                raise Interrupted
+            return await self._attempt(request, token, pool, endpoint, left)
+        finally:
+            pool.slots.release()
+
+    async def _await_batch(self, request: Request, joined: Batch) -> Json:
+        """Returns one call's result. If the call ends first, the batch goes on for its other calls."""
+        task = joined.task
+        try:
+            while not await wait_for_io(request.due, task, self._closed, *request.until):
+                if now() >= self._short.postpone(request):
+                    raise Expired
+        finally:
+            position = joined.calls.pop(request)
+            if joined.request:
+                request.address, request.connecting = joined.request.address, joined.request.connecting
+            if not joined.calls and task.cancel():
+                await wait_any(math.inf, task)
+        if not task.done() or task.cancelled():
+            raise Interrupted
+        if position is None:
+            return task.result()
+        results = task.result().get("results")
+        if not isinstance(results, list) or position >= len(results) or not isinstance(results[position], dict):
+            raise ConnectionError("the response to a batch lacks a result")
+        return _unwrap(results[position])
+
+    async def _send_batch(self, full: Batch, token: str, endpoint: Endpoint, left: Signal) -> Json:
+        request = full.request = Request("", {}, timeouts=max(call.timeouts for call in full.calls))
+        request.on_send = lambda: full.encode(request)
+        for call in full.calls:
+            self._short.dequeue(call)
+        if left.is_set() or now() < self._unbatched_until:
+            raise Interrupted
+        try:
+            return await self._attempt(request, token, self._short, endpoint, left)
+        except (OSError, _Refused) as error:
+            if request.status not in batch.REFUSALS or not request.path.endswith("/batch"):
+                raise
+            self._unbatched_until = now() + _UNBATCHED_PERIOD
+            # Otherwise the response is from a proxy, which may have tried a member first.
+            if isinstance(error, _Refused):
+                for call in full.calls:
+                    call.in_doubt -= 1
+            raise Interrupted from None
+
+    async def _attempt(self, request: Request, token: str, pool: Pool, endpoint: Endpoint, left: Signal) -> Json:
+        deadline, stops = request.due, (self._closed, *request.until)
         # Timeouts start short to get past a silent member, and grow so that a slow cluster still succeeds.
         growth = 2 ** min(max(request.timeouts - 1, 0), 4)
-        breakers = (left,) if pool is self._long else ()
+        breakers = (*stops, left) if pool is self._long else stops
         connection = None if request.on_message else pool.take(endpoint)
         while True:
             reused = connection is not None
@@ -313,10 +403,11 @@ class Transport:
                 connection = await self._connect(request, endpoint, min(deadline, now() + timeout), breakers)
             try:
                 limit = min(deadline, now() + request.wait + growth * request.attempt_timeout)
-                response = await race(_exchange(connection, request, headers, body, self._served), limit, *breakers)
+                response = await race(_exchange(connection, request, token, self._served), limit, *breakers)
                 self._served = self._served or request.path.startswith("/v1/")
                 if request.on_message:
-                    return await _consume(connection, response, request.on_message, request.keepalive, left)
+                    stream = _consume(connection, response, request.on_message, request.keepalive, left)
+                    return await race(stream, math.inf, *stops)
                 return response
             except OSError:
                 # The peer may close an idle connection at any time, which is not a failure of the endpoint.
@@ -373,10 +464,9 @@ class Transport:
         for pool in (self._short, self._long, self._urgent):
             pool.clear()
 
-    async def _authorize(self, request: Request, deadline: float) -> str | None:
+    async def _authorize(self, request: Request) -> str | None:
         """Returns the token for the next attempt, or None if no login succeeded before the deadline."""
-        if request.path == _LOGIN:
-            return ""
+        deadline = request.due
         if self._token is None and self._renewal_token and request.path in _RENEWALS:
             return self._renewal_token
         if self._token is None and await self._login.acquire(deadline):
@@ -406,15 +496,15 @@ class Transport:
         return True
 
 
-async def _exchange(
-    connection: Connection, request: Request, headers: Mapping[str, str], body: bytes, served: bool
-) -> Json:
+async def _exchange(connection: Connection, request: Request, token: str, served: bool) -> Json:
     """Sends one attempt and returns its response, or the first message of its stream."""
+    request.note_send()
     native = request.path.startswith("/v1/")
-    if request.on_send:
-        request.on_send()
-    request.in_doubt += 1
-    await connection.post(request.path + ("?fieldValidation=Strict" if native else ""), headers, body)
+    headers = {**request.headers, **({"Authorization": token} if token else {})}
+    if request.on_message:
+        headers["Grpc-Metadata-Hasleader"] = "true"
+    await connection.post(request.path + ("?fieldValidation=Strict" if native else ""), headers, request.encoded)
+    request.status = connection.status
     if connection.status == 200:
         return _unwrap(await connection.read_message()) if request.on_message else await connection.read_body()
     error = await connection.read_body()
@@ -437,7 +527,7 @@ def _unwrap(message: Json) -> Json:
     result, error = message.get("result"), message.get("error")
     if isinstance(result, dict):
         return result
-    raise _refusal(error if isinstance(error, dict) else {}, "malformed stream message")
+    raise _refusal(error if isinstance(error, dict) else {}, "the response has neither a result nor an error")
 
 
 def _refusal(error: Json, otherwise: str) -> Exception:
