@@ -19,6 +19,9 @@ const (
 // errRejoin means that the acquisition needs a new hold ID or a new session.
 var errRejoin = errors.New("rejoin the wait queue")
 
+// errOvertaken means that a hold with a higher ID has ended first, so the acquisition needs a new ID.
+var errOvertaken = errors.New("overtaken by a later hold")
+
 // An AcquireOption configures the acquisition of a lock, a leadership or permits. An option that does not apply to the
 // resource fails with [ErrInvalid].
 type AcquireOption func(*acquisition)
@@ -164,6 +167,9 @@ func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
 		switch {
 		case err == nil:
 			return h, nil
+		case err == errOvertaken:
+			// The cluster is serving this session, however long the call has waited behind others.
+			limit = now().add(a.c.t.timeout)
 		case err == errRejoin && (a.queued || limit.remaining() > 0):
 		case err == errRejoin:
 			return nil, newError(ErrUnavailable, "could not request %s %q in time: %s", a.kind, a.name, a.c.t.endpoints.describe())
@@ -208,7 +214,9 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
 	maps.Copy(body, a.fields)
 	var status holdStatus
-	if _, err = s.call(sending, request{path: "/v1/session/acquire", body: body}, &status); err == nil {
+	var sent bool
+	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil, sent: &sent}
+	if _, err = s.call(sending, req, &status); err == nil {
 		if err = a.await(waiting, h, status); err == nil {
 			return h, nil
 		}
@@ -218,11 +226,17 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	switch {
 	case e.Reason == reasonBusy, e.Reason == reasonStaleHoldID, !alive:
 		h.forget()
+	case !sent:
+		// A release would make the IDs of all calls that are still queued stale.
+		h.forget()
 	case e.Kind == ErrUnavailable:
 		s.releaseLater(h)
 		h.forget()
 	default:
 		_ = h.release(withdrawTimeout)
+	}
+	if e.Reason == reasonStaleHoldID && !h.isNewest() {
+		return nil, errOvertaken
 	}
 	if e.Reason == reasonStaleHoldID || !alive {
 		return nil, errRejoin

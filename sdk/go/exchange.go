@@ -37,6 +37,12 @@ type request struct {
 	// persistent exempts the call from Options.Timeout.
 	persistent bool
 	stream     bool
+	// mayBlock keeps the call out of batches, which it could delay.
+	mayBlock bool
+	// sent, if not nil, is set if any attempt may have reached a server.
+	sent *bool
+	// onConnect, if set, runs once the request has a connection, before any of it is sent.
+	onConnect func()
 	// onBreak, if set, receives the failure of each stream that had opened.
 	onBreak func(error)
 	// deferral is how long each attempt waits for the endpoint to serve another call first.
@@ -59,6 +65,8 @@ type exchange struct {
 	address string
 	// connecting is how long the exchange waited for its connection.
 	connecting time.Duration
+	// status is the HTTP status, or 0 without a response.
+	status int
 
 	ctx     context.Context
 	timeout time.Duration
@@ -91,7 +99,9 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 		url += "?fieldValidation=Strict"
 	}
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		x.sends.Add(1)
+		if x.sends.Add(1) == 1 && req.onConnect != nil {
+			req.onConnect()
+		}
 		x.address, x.connecting = got.Conn.RemoteAddr().String(), -x.started.remaining()
 		if !got.Reused {
 			// A member that has just completed a handshake is not hung, and abandoning it would cost another handshake.
@@ -121,7 +131,7 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 	if err != nil {
 		return x.explain(err)
 	}
-	x.body = response.Body
+	x.body, x.status = response.Body, response.StatusCode
 	if response.StatusCode != http.StatusOK {
 		const errorBodyMax = 64 << 10
 		body, err := io.ReadAll(io.LimitReader(x.body, errorBodyMax))
@@ -139,6 +149,10 @@ func (x *exchange) read(out any) error {
 	if err != nil {
 		return x.explain(err)
 	}
+	return decodeResponse(body, out)
+}
+
+func decodeResponse(body []byte, out any) error {
 	if out == nil {
 		out = &struct{}{}
 	}

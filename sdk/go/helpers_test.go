@@ -225,6 +225,9 @@ func newProxy(t *testing.T, s *batontest.Server) *proxy {
 		p.mu.Lock()
 		p.calls[r.URL.Path]++
 		inject := p.faults[r.URL.Path]
+		if inject == nil {
+			inject = p.faults[strings.TrimSuffix(r.URL.Path, "/batch")]
+		}
 		p.mu.Unlock()
 		if inject == nil {
 			inject = pass
@@ -266,6 +269,12 @@ func (p *proxy) count(path string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.calls[path]
+}
+
+func bodyContains(r *http.Request, part string) bool {
+	body, _ := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return bytes.Contains(body, []byte(part))
 }
 
 func pass(w http.ResponseWriter, r *http.Request, forward http.Handler) { forward.ServeHTTP(w, r) }

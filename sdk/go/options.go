@@ -28,7 +28,8 @@ type Options struct {
 	StopMargin time.Duration
 	// Label describes the process to operators (only BATON_LABEL). Default: "user@host pid 4711: program".
 	Label string
-	// Timeout limits a call and its retries, but not the wait for a resource (COMMAND_TIMEOUT). Default: 10 s.
+	// Timeout limits a call and its retries, but not the wait for a resource or behind calls that are being served
+	// (COMMAND_TIMEOUT). Default: 10 s.
 	Timeout time.Duration
 	// DialTimeout limits connecting and the TLS handshake (DIAL_TIMEOUT). The client also leaves an endpoint that does
 	// not respond in 1.5 s, and allows more time if all endpoints are slow. Default: Timeout.

@@ -3,11 +3,9 @@ package baton_test
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -279,9 +277,7 @@ func TestHandlersAreNotSignalledDuringTheGracePeriod(t *testing.T) {
 // onClaim applies a fault to the first poll that can claim a job.
 func onClaim(p *proxy, f fault) {
 	p.set("/v1/queue/next", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		body, _ := io.ReadAll(r.Body)
-		r.Body = io.NopCloser(strings.NewReader(string(body)))
-		if !strings.Contains(string(body), "wait_ms") {
+		if !bodyContains(r, "wait_ms") {
 			forward.ServeHTTP(w, r)
 			return
 		}

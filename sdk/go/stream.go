@@ -25,7 +25,7 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 		var none M
 		for {
 			var first M
-			x, err := t.retry(ctx, req, func(x *exchange) error {
+			x, err := t.retry(ctx, req, nil, func(x *exchange) error {
 				first = none
 				return x.next(&first)
 			})

@@ -83,6 +83,15 @@ func (s semaphore) acquire(ctx context.Context) error {
 	}
 }
 
+func (s semaphore) tryAcquire() bool {
+	select {
+	case s <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
 func (s semaphore) release() { <-s }
 
 // notify wakes the receiver of a channel with capacity 1, without blocking.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"math"
 	"sync/atomic"
 	"time"
 )
@@ -26,8 +27,10 @@ type transport struct {
 	timeout    time.Duration
 	log        *slog.Logger
 	shortCalls semaphore
-	served     atomic.Bool  // see request.served
-	renewals   atomic.Int32 // calls in progress in laneRenewal
+	served     atomic.Bool         // see request.served
+	renewals   atomic.Int32        // calls in progress in laneRenewal
+	responded  atomic.Int64        // the instant of the latest final response in laneShort
+	batchers   map[string]*batcher // by path
 
 	ctx    context.Context // ends when the transport is closed
 	cancel context.CancelCauseFunc
@@ -44,6 +47,10 @@ func newTransport(o Options) (*transport, error) {
 		timeout:    o.Timeout,
 		log:        slog.New(guardedHandler{o.Logger.Handler()}),
 		shortCalls: make(semaphore, shortCallsMax),
+		batchers:   map[string]*batcher{},
+	}
+	for _, path := range batchedPaths {
+		t.batchers[path] = &batcher{t: t, path: path}
 	}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	return t, nil
@@ -75,11 +82,10 @@ func newRequestID() string { return rand.Text() }
 func (t *transport) call(ctx context.Context, req request, out any) (instant, error) {
 	ctx, cancel := alsoUntil(ctx, t.ctx)
 	defer cancel()
-	x, err := t.retry(ctx, req, func(x *exchange) error { return x.read(out) })
+	x, err := t.retry(ctx, req, out, func(x *exchange) error { return x.read(out) })
 	if err != nil {
 		return 0, err
 	}
-	x.close()
 	return x.started, nil
 }
 
@@ -89,62 +95,68 @@ type retrier struct {
 	req     request
 	payload []byte
 	receive func(*exchange) error
+	out     any
+	timer   callTimer
 
 	failures map[*endpoint]error // the last one of each endpoint
 	last     error
-	address  string // of the last attempt
 	// The numbers of failovers, timeouts, backoffs and rejected tokens so far.
 	failovers, timeouts, backoffs, logins int
 	inDoubt                               bool
 }
 
-// retry repeats a request until receive accepts the response. The caller closes the returned exchange, which lives until
-// ctx ends.
-func (t *transport) retry(ctx context.Context, req request, receive func(*exchange) error) (*exchange, error) {
+// retry repeats a request until receive accepts the response. A response in a batch is decoded into out instead. The caller
+// closes the returned exchange of a stream, which lives until ctx ends.
+func (t *transport) retry(ctx context.Context, req request, out any, receive func(*exchange) error) (*exchange, error) {
 	payload, err := encode(req.body)
 	if err != nil {
 		return nil, err
 	}
-	r := retrier{transport: t, req: req, payload: append(payload, req.trailer...), receive: receive}
+	r := retrier{transport: t, req: req, payload: append(payload, req.trailer...), receive: receive, out: out}
+	r.timer.responded = &t.responded
 	if req.lane == laneRenewal {
 		t.renewals.Add(1)
 		defer t.renewals.Add(-1)
 	}
 	// limit ends the retries. It is separate from ctx, because an open stream outlives it.
-	limit := ctx
+	limit, left := ctx, time.Duration(math.MaxInt64)
 	if !req.persistent {
-		var cancel context.CancelFunc
-		limit, cancel = context.WithTimeout(ctx, t.timeout+req.wait)
-		defer cancel()
+		var stop func()
+		left = t.timeout + req.wait
+		limit, stop = r.timer.start(ctx, left)
+		defer stop()
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(deadline))
 	}
 	base := cmp.Or(req.attemptTimeout, firstAttemptTimeout)
-	if deadline, ok := limit.Deadline(); ok && t.endpoints.canFailOver() {
+	if left/2 < base && t.endpoints.canFailOver() {
 		// Otherwise, calls with short deadlines would never leave a silent endpoint.
-		base = min(base, max(time.Until(deadline)/2, attemptTimeoutMin))
+		base = min(base, max(left/2, attemptTimeoutMin))
 	}
 	for limit.Err() == nil {
 		if req.deferral > 0 && !t.endpoints.awaitServing(limit, req.deferral) && t.renewals.Load() > 0 {
 			continue
 		}
-		if req.lane == laneShort && t.shortCalls.acquire(limit) != nil {
-			break
+		d := r.attempt(ctx, limit, base<<min(r.timeouts/len(t.endpoints.all), 3))
+		err := r.assess(d)
+		if d.unbatched {
+			continue
 		}
-		route := t.endpoints.current()
-		x, err := r.attempt(ctx, limit, route, base<<min(r.timeouts/len(t.endpoints.all), 3))
-		if req.lane == laneShort {
-			t.shortCalls.release()
+		if req.lane == laneShort && (err == nil || !isRetriable(err)) {
+			t.responded.Store(int64(now()))
 		}
 		if err == nil {
-			t.endpoints.succeed(route, x.connecting)
+			t.endpoints.succeed(d.route, d.x.connecting)
 			if req.isNative() {
 				t.served.Store(true)
 			}
-			return x, nil
+			return d.x, nil
 		}
 		if limit.Err() != nil && isRetriable(err) {
 			break
 		}
-		pause, err := r.handle(route, err)
+		pause, err := r.handle(d.route, d.address, err)
 		if err != nil {
 			return nil, err
 		}
@@ -164,35 +176,76 @@ func (t *transport) retry(ctx context.Context, req request, receive func(*exchan
 	return nil, r.giveUp(contextError(ctx))
 }
 
-// attempt logs in if necessary, and sends the request once.
-func (r *retrier) attempt(ctx, limit context.Context, route *route, timeout time.Duration) (*exchange, error) {
-	r.address = ""
-	token, err := r.auth.current(limit, r.req.path, route, timeout)
-	if err != nil {
-		return nil, err
+// delivery is the result of one attempt.
+type delivery struct {
+	// route is nil if the call ended while it waited for other calls.
+	route *route
+	// token is nil if the attempt failed before or during the login.
+	token *string
+	// x is nil if no request was made. The calls of a batch share it.
+	x *exchange
+	// These fields are those of the exchange, if there was one.
+	address       string
+	sends, status int
+	// unbatched means that the call must be retried alone.
+	unbatched bool
+	err       error
+}
+
+// attempt waits for the call's turn, and sends it once.
+func (r *retrier) attempt(ctx, limit context.Context, timeout time.Duration) delivery {
+	if r.req.lane == laneShort {
+		if b := r.batchers[r.req.path]; b.accepts(r) {
+			return b.attempt(ctx, limit, r, timeout)
+		}
+		r.timer.enterQueue()
+		if r.shortCalls.acquire(limit) != nil {
+			return delivery{err: limit.Err()}
+		}
+		defer r.shortCalls.release()
+		r.timer.leaveQueue()
 	}
-	x := newExchange(ctx, route, r.req.lane, timeout+r.req.wait)
+	return r.send(ctx, limit, r.req, r.payload, timeout, r.receive)
+}
+
+// send logs in if necessary, and sends one request to the current endpoint.
+func (t *transport) send(ctx, limit context.Context, req request, payload []byte, timeout time.Duration, receive func(*exchange) error) delivery {
+	route := t.endpoints.current()
+	token, err := t.auth.current(limit, req.path, route, timeout)
+	if err != nil {
+		return delivery{route: route, err: err}
+	}
+	x := newExchange(ctx, route, req.lane, timeout+req.wait)
 	stop := context.AfterFunc(limit, x.cleanup)
-	r.req.served = r.served.Load()
-	if err = x.send(r.req, r.payload, *token); err == nil {
-		err = r.receive(x)
+	req.served = t.served.Load()
+	if err = x.send(req, payload, *token); err == nil {
+		err = receive(x)
 	}
 	stop()
-	if err == nil {
-		return x, nil
+	if err != nil || !req.stream {
+		x.close()
 	}
-	x.close()
-	r.address = x.address
-	r.inDoubt = r.inDoubt || x.sends.Load() > 1
-	switch e := detailsOf(err); {
+	return delivery{route: route, token: token, x: x, address: x.address, sends: int(x.sends.Load()), status: x.status, err: err}
+}
+
+// assess records whether an attempt may have taken effect, and returns its error.
+func (r *retrier) assess(d delivery) error {
+	if d.sends > 0 && r.req.sent != nil {
+		*r.req.sent = true
+	}
+	if d.err == nil || d.sends == 0 {
+		return d.err
+	}
+	r.inDoubt = r.inDoubt || d.sends > 1
+	switch e := detailsOf(d.err); {
 	case e.Reason == "":
-		r.inDoubt = r.inDoubt || x.sends.Load() > 0 && !isTLSRejection(err)
+		r.inDoubt = r.inDoubt || !isTLSRejection(d.err)
 	case e.Kind == ErrOutcomeUnknown, e.Reason == reasonAlreadyApplied:
 		r.inDoubt = true
-	case e.Reason == reasonUnauthenticated && r.auth.discard(r.req.path, token):
-		return nil, errTokenRejected
+	case e.Reason == reasonUnauthenticated && r.auth.discard(r.req.path, d.token):
+		return errTokenRejected
 	}
-	return nil, err
+	return d.err
 }
 
 var errTokenRejected = errors.New("the server has rejected the auth token")
@@ -204,7 +257,7 @@ func isRetriable(err error) bool {
 }
 
 // handle reacts to a failed attempt. It returns whether to back off before the next one, or the error that ends the call.
-func (r *retrier) handle(route *route, err error) (pause bool, final error) {
+func (r *retrier) handle(route *route, address string, err error) (pause bool, final error) {
 	if !isRetriable(err) {
 		e := detailsOf(err)
 		e.inDoubt = r.inDoubt
@@ -223,7 +276,7 @@ func (r *retrier) handle(route *route, err error) (pause bool, final error) {
 	if err == errNoResponse {
 		r.timeouts++
 	}
-	r.failOver(route, r.address, err)
+	r.failOver(route, address, err)
 	if r.failures == nil {
 		r.failures = map[*endpoint]error{}
 	}

@@ -1,0 +1,214 @@
+package baton
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// batchCallsMax is below the server's limit, so that the client prepares one batch while the server commits another.
+	batchCallsMax = 64
+	// batchedBytesMax is the size of the largest call in a batch. It keeps a batch below nginx's default limit of 1 MiB.
+	batchedBytesMax = 12 << 10
+	// gatherThreshold is the number of requests in flight for a path at which further calls gather.
+	gatherThreshold = 2
+	// gatherDelayMax limits the wait for one of those requests, which may hang or have a long round trip.
+	gatherDelayMax = 2 * time.Millisecond
+	// unbatchedPeriod is how long calls are sent alone after a batch was refused.
+	unbatchedPeriod = time.Minute
+)
+
+var (
+	batchedPaths = []string{
+		"/v1/counter", "/v1/queue/acknowledge", "/v1/queue/fail", "/v1/queue/push", "/v1/queue/return",
+		"/v1/session/acquire", "/v1/session/release",
+	}
+	// batchRefusals has the HTTP statuses with which an older member or a proxy refuses a batch, although it may accept the calls.
+	batchRefusals = []int{400, 401, 403, 404, 405, 413, 501}
+
+	errNoBatchResult = errors.New("the response to a batch lacks a result")
+)
+
+// batcher combines concurrent calls to one path. A batch is one attempt of each of its calls, which retry on their own.
+type batcher struct {
+	t    *transport
+	path string
+	// refused is set for unbatchedPeriod after a refusal.
+	refused atomic.Bool
+
+	mu       sync.Mutex
+	inFlight int
+	// queue has the calls that wait for a batch. While it is not empty, one goroutine is about to take from it.
+	queue []*batchedCall
+	// due ends the gathering of the queued calls.
+	due chan struct{}
+}
+
+// batchedCall is one attempt of a call in a batch.
+type batchedCall struct {
+	id      string
+	payload []byte
+	timeout time.Duration
+	timer   *callTimer
+	// decided is set by the batch when it sends the call, or by the caller when it withdraws the call, whichever is first.
+	decided atomic.Bool
+
+	// done is closed once the remaining fields are set.
+	done     chan struct{}
+	delivery delivery
+	response json.RawMessage
+}
+
+// accepts reports whether a call may be part of a batch. b is nil for a path without batches.
+func (b *batcher) accepts(r *retrier) bool {
+	return b != nil && !b.refused.Load() && !r.req.mayBlock && r.req.fencingToken == 0 && len(r.payload) <= batchedBytesMax
+}
+
+// attempt sends a call once: alone on the caller's goroutine if the path is not busy, and otherwise in a batch.
+func (b *batcher) attempt(ctx, limit context.Context, r *retrier, timeout time.Duration) delivery {
+	c := b.enqueue(r, timeout)
+	if c == nil {
+		defer b.endRequest()
+		return r.send(ctx, limit, r.req, r.payload, timeout, r.receive)
+	}
+	if !await(limit, c.done) {
+		if c.decided.Swap(true) {
+			// The batch goes on for its other calls.
+			return delivery{sends: 1, err: limit.Err()}
+		}
+		return delivery{err: limit.Err()}
+	}
+	if c.delivery.err == nil {
+		c.delivery.err = decodeResponse(c.response, r.out)
+	}
+	return c.delivery
+}
+
+// enqueue returns nil if the caller must send the call itself, and then call endRequest.
+func (b *batcher) enqueue(r *retrier, timeout time.Duration) *batchedCall {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.queue) == 0 {
+		if b.inFlight < gatherThreshold && b.t.shortCalls.tryAcquire() {
+			b.inFlight++
+			return nil
+		}
+		b.due = make(chan struct{}, 1)
+		go b.gather(b.due)
+	}
+	c := &batchedCall{id: r.req.id, payload: r.payload, timeout: timeout, timer: &r.timer, done: make(chan struct{})}
+	c.timer.enterQueue()
+	if b.queue = append(b.queue, c); len(b.queue) >= batchCallsMax || b.inFlight < gatherThreshold {
+		notify(b.due)
+	}
+	return c
+}
+
+func (b *batcher) endRequest() {
+	b.t.shortCalls.release()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.inFlight--
+	notify(b.due)
+}
+
+func (b *batcher) gather(due <-chan struct{}) {
+	select {
+	case <-due:
+	case <-time.After(gatherDelayMax):
+	}
+	b.flush()
+}
+
+// flush waits for a connection slot, and sends the oldest calls.
+func (b *batcher) flush() {
+	if b.t.shortCalls.acquire(b.t.ctx) != nil {
+		return
+	}
+	calls := b.take()
+	if b.refused.Load() {
+		for _, c := range calls {
+			c.delivery.unbatched, c.delivery.err = true, errNoBatchResult
+		}
+	} else if len(calls) > 0 {
+		calls = b.send(calls)
+	}
+	b.endRequest()
+	for _, c := range calls {
+		close(c.done)
+	}
+}
+
+// take removes the calls of one batch from the queue. The caller must call endRequest.
+func (b *batcher) take() (calls []*batchedCall) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.inFlight++
+	for len(b.queue) > 0 && len(calls) < batchCallsMax {
+		if c := b.queue[0]; !c.decided.Load() {
+			c.timer.leaveQueue()
+			calls = append(calls, c)
+		}
+		b.queue[0], b.queue = nil, b.queue[1:]
+	}
+	if len(b.queue) > 0 {
+		go b.flush()
+	}
+	return calls
+}
+
+// send makes one request, and returns the calls that were not withdrawn, with their results.
+func (b *batcher) send(calls []*batchedCall) []*batchedCall {
+	var timeout time.Duration
+	for _, c := range calls {
+		timeout = max(timeout, c.timeout)
+	}
+	payload := encodeBatch(calls)
+	// A call that ends while the batch is connecting has had no effect, so it must not be sent.
+	dropWithdrawn := func() {
+		count := len(calls)
+		if calls = slices.DeleteFunc(calls, func(c *batchedCall) bool { return c.decided.Swap(true) }); len(calls) < count {
+			// The Content-Length is already fixed.
+			copy(payload, bytes.Repeat([]byte(" "), len(payload)))
+			copy(payload, encodeBatch(calls))
+		}
+	}
+	var response struct {
+		Results []struct {
+			Result json.RawMessage
+			Error  *wireError
+		}
+	}
+	req := request{path: b.path + "/batch", onConnect: dropWithdrawn}
+	d := b.t.send(b.t.ctx, b.t.ctx, req, payload, timeout, func(x *exchange) error { return x.read(&response) })
+	if d.unbatched = slices.Contains(batchRefusals, d.status); d.unbatched && !b.refused.Swap(true) {
+		time.AfterFunc(unbatchedPeriod, func() { b.refused.Store(false) })
+	}
+	for i, c := range calls {
+		switch c.delivery = d; {
+		case d.err != nil:
+		case len(response.Results) != len(calls):
+			c.delivery.err = errNoBatchResult
+		case response.Results[i].Error != nil:
+			c.delivery.err = response.Results[i].Error.toError()
+		default:
+			c.response = response.Results[i].Result
+		}
+	}
+	return calls
+}
+
+// encodeBatch returns the body of a batch. The IDs come from newRequestID, and need no escaping.
+func encodeBatch(calls []*batchedCall) []byte {
+	parts := make([][]byte, len(calls))
+	for i, c := range calls {
+		parts[i] = slices.Concat([]byte(`{"request_id":"`), []byte(c.id), []byte(`","request":`), c.payload, []byte("}"))
+	}
+	return slices.Concat([]byte(`{"calls":[`), bytes.Join(parts, []byte(",")), []byte("]}"))
+}
