@@ -104,7 +104,7 @@ final class Acquisition {
                 checkEnclosing();
             }
             call = new Call("/v1/session/acquire", body.with("id", id), callDeadline);
-            hold.merge(session.runInterruptibly(call), false);
+            hold.merge(send(hold, call), false);
             // Having reached the cluster, the wait outlasts an outage.
             callDeadline = Math.max(callDeadline, deadline);
             if (!hold.awaitGrant(deadline)) {
@@ -137,6 +137,25 @@ final class Acquisition {
                 context.shutdown.removeWaiter(hold);
                 hold.release(Math.min(Transport.SHORT, context.settings.timeout));
             }
+        }
+    }
+
+    private Json send(Hold hold, Call call) throws InterruptedException {
+        call.latest = noWait ? Clock.NEVER : deadline;
+        call.mayBlock = request.has("priority");
+        try {
+            return hold.session.runInterruptibly(call);
+        } catch (BatonException e) {
+            boolean stale = e.reason().equals("STALE_HOLD_ID");
+            if (stale) {
+                // The cluster has responded, so the client's timeout starts again.
+                callDeadline = Math.max(callDeadline, Math.min(Clock.after(context.settings.timeout), call.latest));
+            }
+            if (Clock.until(Math.max(callDeadline, call.latest)) <= 0
+                    && (stale || e instanceof UnavailableException && context.transport.isServingOthers(call))) {
+                throw new BusyException("the timeout passed while the request for " + hold + " waited for other calls");
+            }
+            throw e;
         }
     }
 

@@ -3,15 +3,16 @@ package baton;
 import java.net.InetAddress;
 import java.util.UUID;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Predicate;
 
-/** One request with all of its attempts. Other threads may only cancel it, break it off or wake it. */
+/** One request with all of its attempts. Other threads may only cancel, break off, wake or batch it. */
 final class Call {
     /** Decides which connections a call may use. */
     enum Lane {
-        /** A short call, which waits for one of the pool's slots. */
+        /** A short call, which waits for its turn in a {@link CallQueue}. */
         POOLED,
         /** A renewal or a login, which never waits for other calls. */
         URGENT,
@@ -26,7 +27,15 @@ final class Call {
 
     Lane lane = Lane.POOLED;
     /** When to stop retrying. */
-    long deadline;
+    volatile long deadline;
+    /** How far a backlog of other calls may postpone {@link #deadline}. By default, not at all. */
+    long latest;
+    /** Keeps the call out of batches, which it could delay. */
+    boolean mayBlock;
+    /** Factor for the timeouts of the next attempt, which grows so that a slow cluster still succeeds. */
+    int patience = 1;
+    /** Runs just before each attempt is sent. */
+    Runnable onSend = () -> {};
     /** Set for a write. */
     String requestId;
 
@@ -47,6 +56,8 @@ final class Call {
 
     /** When the last attempt was sent. */
     long sentAt;
+    /** The HTTP status of the last attempt, or 0 without a response. */
+    int status;
     /** The address that the last attempt, or its login, used or was connecting to. Null if there was none. */
     InetAddress address;
     /** How long the last attempt, or its login, took to connect. 0 if both reused a connection. */
@@ -57,6 +68,7 @@ final class Call {
     long messages;
 
     private volatile boolean cancelled;
+    private volatile Thread parked;
     private Connection connection;
     private boolean brokenOff;
 
@@ -93,6 +105,7 @@ final class Call {
     synchronized void cancel() {
         cancelled = true;
         wake();
+        LockSupport.unpark(parked);
         if (connection != null) {
             connection.close();
         }
@@ -100,6 +113,26 @@ final class Call {
 
     boolean isCancelled() {
         return cancelled;
+    }
+
+    /** Returns whether a cancellation, the deadline or an interrupt of the calling thread forbids an attempt. */
+    boolean isOver() {
+        return cancelled || Clock.until(deadline) <= 0 || Thread.currentThread().isInterrupted();
+    }
+
+    void postpone(long nanos) {
+        if (latest > deadline) {
+            deadline += Math.min(nanos, latest - deadline);
+        }
+    }
+
+    /** Parks the calling thread, at most until {@link #isOver}. Unlike a monitor, this pins no virtual thread. */
+    void park() {
+        parked = Thread.currentThread();
+        if (!cancelled) {
+            LockSupport.parkNanos(this, Clock.until(deadline));
+        }
+        parked = null;
     }
 
     /** Ends the current attempt of a stream or a long poll, if it uses {@code endpoint}. */

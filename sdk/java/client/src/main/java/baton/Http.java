@@ -14,10 +14,9 @@ import javax.net.ssl.SSLContext;
 
 /** Makes single attempts of calls, and keeps idle connections for reuse. */
 final class Http {
-    /** Maximum number of concurrent short calls, and of idle connections. */
-    static final int POOL_SIZE = 8;
+    static final long ATTEMPT_TIMEOUT = Clock.millis(1500);
 
-    private static final long ATTEMPT_TIMEOUT = Clock.millis(1500);
+    private static final int IDLE_MAX = 32;
     private static final int LAST_GRPC_CODE = 16;
 
     private final Settings settings;
@@ -39,24 +38,23 @@ final class Http {
     /**
      * Makes one attempt, and returns the response or the last message of a stream.
      *
-     * @param patience factor for the timeouts, which grows so that a slow cluster still succeeds
      * @throws IOException if the endpoint did not respond as Baton does
      * @throws BatonException if the server responded with an error
      */
-    Json attempt(Call call, Endpoint endpoint, String token, int patience) throws IOException {
+    Json attempt(Call call, Endpoint endpoint, String token) throws IOException {
         Connection pooled = takeIdle(call, endpoint);
         if (pooled != null) {
             try {
-                return attempt(call, pooled, token, patience);
+                return attempt(call, pooled, token);
             } catch (ClosedByPeer e) {
                 Threads.LOG.log(Level.DEBUG, () -> endpoint + " closed an idle connection");
             }
         }
-        return attempt(call, new Connection(endpoint), token, patience);
+        return attempt(call, new Connection(endpoint), token);
     }
 
-    private Json attempt(Call call, Connection connection, String token, int patience) throws IOException {
-        long timeout = (call.attemptTimeout == 0 ? ATTEMPT_TIMEOUT : call.attemptTimeout) * patience;
+    private Json attempt(Call call, Connection connection, String token) throws IOException {
+        long timeout = (call.attemptTimeout == 0 ? ATTEMPT_TIMEOUT : call.attemptTimeout) * call.patience;
         boolean reused = connection.isConnected();
         boolean wasUncertain = call.uncertain;
         Future<?> watchdog = null;
@@ -64,10 +62,11 @@ final class Http {
         call.attach(connection);
         try {
             if (!reused) {
-                connect(call, connection, call.attemptTimeout == 0 ? settings.dialTimeout * patience : timeout);
+                connect(call, connection, call.attemptTimeout == 0 ? settings.dialTimeout * call.patience : timeout);
             }
             watchdog = watch(call, connection, timeout + call.serverWait);
             call.sentAt = call.lane == Call.Lane.URGENT ? Clock.nowWithSuspend() : Clock.now();
+            call.onSend.run();
             call.uncertain = true;
             String query = call.path.startsWith("/v1/") ? "?fieldValidation=Strict" : "";
             status = connection.post(call.path + query, headers(call, token), call.body);
@@ -98,6 +97,7 @@ final class Http {
             throw reused && status == 0 && !call.wasAborted() ? new ClosedByPeer() : e;
         } finally {
             call.attach(null);
+            call.status = status;
             call.address = connection.address;
             // A watchdog that could not be cancelled is about to close the connection.
             recycle(call, connection, watchdog != null && watchdog.cancel(false));
@@ -133,13 +133,14 @@ final class Http {
                 + (call.onMessage == null ? "" : "Grpc-Metadata-Hasleader: true\r\n");
     }
 
-    private static Json message(Json line) throws ProtocolException {
+    /** Unwraps a line of a stream, or one result of a batch. */
+    static Json message(Json line) throws ProtocolException {
         if (line.raw("result") instanceof Json result) {
             return result;
         } else if (line.raw("error") instanceof Json error && error.raw("reason") instanceof String reason) {
             throw BatonException.of(error.text("message"), reason);
         }
-        throw new ProtocolException("the stream has a line without a result");
+        throw new ProtocolException("the response has a message without a result");
     }
 
     private BatonException refusal(Call call, int status, String body) throws ProtocolException {
@@ -183,7 +184,7 @@ final class Http {
         };
     }
 
-    private static boolean mayHaveTakenEffect(BatonException refusal) {
+    static boolean mayHaveTakenEffect(BatonException refusal) {
         return refusal.getClass() == BatonException.class
                 && !Set.of("UNAVAILABLE", "OVERLOADED").contains(refusal.reason());
     }
@@ -199,7 +200,7 @@ final class Http {
     }
 
     private synchronized void recycle(Call call, Connection connection, boolean intact) {
-        if (intact && !closed && connection.isReusable() && idleOf(call).size() < POOL_SIZE) {
+        if (intact && !closed && connection.isReusable() && idleOf(call).size() < IDLE_MAX) {
             idleOf(call).addFirst(connection);
         } else {
             connection.close();

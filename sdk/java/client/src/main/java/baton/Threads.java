@@ -4,6 +4,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
@@ -27,6 +28,7 @@ final class Threads {
     private final ExecutorService background = pool("background", 1);
     private final ExecutorService callbacks = pool("callbacks", 1);
     private final ExecutorService listeners = pool("listeners", 1);
+    private final ExecutorService requests = Executors.newCachedThreadPool(task -> create("request", task));
 
     Threads(Supervisor supervisor) {
         this.supervisor = supervisor;
@@ -79,6 +81,11 @@ final class Threads {
         background.execute(supervised(task));
     }
 
+    /** Runs a task that sends a request, without waiting for other tasks. Throws after {@link #close}. */
+    void request(Runnable task) {
+        requests.execute(task);
+    }
+
     /** Completes a future on the callback thread, where its dependent actions then run. */
     <T> void complete(CompletableFuture<T> future, T value) {
         callbacks.execute(supervised(() -> future.complete(value)));
@@ -101,6 +108,7 @@ final class Threads {
     void close(boolean join) {
         timer.shutdownNow();
         background.shutdown();
+        requests.shutdown();
         callbacks.shutdown();
         listeners.shutdown();
         long deadline = Clock.after(join ? JOIN_TIMEOUT : 0);

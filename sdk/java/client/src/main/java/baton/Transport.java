@@ -3,12 +3,12 @@ package baton;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.net.SocketTimeoutException;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Predicate;
 import java.util.stream.Collectors;
@@ -17,6 +17,8 @@ import java.util.stream.Collectors;
 final class Transport {
     /** Time for a call that must not delay its caller for long. It allows for one silent endpoint. */
     static final long SHORT = Clock.millis(3000);
+    /** Maximum number of requests in flight for a path that serves batches. */
+    static final int PATH_REQUESTS_MAX = 4;
 
     private static final long BACKOFF_MIN = Clock.millis(25);
     private static final long BACKOFF_MAX = Clock.millis(400);
@@ -31,10 +33,17 @@ final class Transport {
 
     private static final long CONGESTION_DELAY_MAX = Clock.millis(5000);
 
+    /** Maximum number of concurrent short calls that cannot be batched. */
+    private static final int POOL_SIZE = 8;
+    /** Time for which calls are sent alone after an older member or a proxy has refused a batch. */
+    private static final long UNBATCHED_PERIOD = Clock.millis(60_000);
+
     private final Settings settings;
     private final Http http;
     private final Login login;
-    private final java.util.concurrent.Semaphore slots = new java.util.concurrent.Semaphore(Http.POOL_SIZE, true);
+    private final CallQueue pool;
+    private final Map<String, CallQueue> pathQueues = new HashMap<>();
+    private volatile long unbatchedUntil;
     /** Selects the current endpoint. Calls that fail together advance it only once. */
     private final AtomicLong failovers = new AtomicLong();
     /** The highest value of {@link #failovers} at which an endpoint has served a call. */
@@ -50,11 +59,17 @@ final class Transport {
         this.settings = settings;
         http = new Http(settings, threads);
         login = new Login(settings);
+        pool = new CallQueue(POOL_SIZE, 1, threads::request, this::sendBatch);
+        for (String path : Batch.PATHS) {
+            pathQueues.put(path, new CallQueue(PATH_REQUESTS_MAX, Batch.CALLS_MAX, threads::request, this::sendBatch));
+        }
     }
 
-    /** Returns a call that ends after the client's timeout. */
+    /** Returns a call that ends after the client's timeout, plus its time in a backlog that is being served. */
     Call newCall(String path, Json body) {
-        return new Call(path, body, Clock.after(settings.timeout));
+        Call call = new Call(path, body, Clock.after(settings.timeout));
+        call.latest = Clock.NEVER;
+        return call;
     }
 
     Json read(String path, Json body) {
@@ -90,6 +105,66 @@ final class Transport {
             }
         } finally {
             running.remove(call);
+        }
+    }
+
+    private CallQueue queueOf(Call call) {
+        return Batch.accepts(call) && Clock.until(unbatchedUntil) <= 0 ? pathQueues.get(call.path) : pool;
+    }
+
+    /** Returns whether a member has just served another call from the queue of {@code call}. */
+    boolean isServingOthers(Call call) {
+        return queueOf(call).hasServedSince(Clock.now() - Math.min(Http.ATTEMPT_TIMEOUT, settings.timeout / 2));
+    }
+
+    private Endpoint endpointAt(long position) {
+        return settings.endpoints.get((int) (position % settings.endpoints.size()));
+    }
+
+    /** Makes one attempt at the current endpoint, after logging in if necessary. */
+    private Outcome send(Call call) throws InterruptedException {
+        call.beginAttempt();
+        long position = failovers.get();
+        Endpoint endpoint = endpointAt(position);
+        String token = null;
+        try {
+            token = login.token(call.path, call.deadline, request -> attemptLogin(call, request, endpoint));
+            return new Outcome(position, token, http.attempt(call, endpoint, token), null);
+        } catch (IOException | BatonException e) {
+            return new Outcome(position, token, null, e);
+        }
+    }
+
+    private Json attemptLogin(Call call, Call request, Endpoint endpoint) throws IOException {
+        running.add(request);
+        try {
+            checkOpen();
+            request.patience = call.patience;
+            return http.attempt(request, endpoint, "");
+        } finally {
+            call.address = request.address;
+            call.connecting = request.connecting;
+            running.remove(request);
+        }
+    }
+
+    private void sendBatch(Batch batch) {
+        Call request = batch.request;
+        running.add(request);
+        try {
+            if (closed) {
+                return;
+            }
+            Outcome outcome = Threads.uninterruptibly(() -> send(request));
+            if (batch.wasRefused()) {
+                unbatchedUntil = Clock.after(UNBATCHED_PERIOD);
+            } else if (outcome.error() instanceof IOException) {
+                // Fails over before the next batch, and even if all callers have left.
+                new Retries(request).conclude(outcome);
+            }
+            batch.outcome = outcome;
+        } finally {
+            running.remove(request);
         }
     }
 
@@ -179,6 +254,10 @@ final class Transport {
         private int timeouts;
         private int pauses;
         private String reason = "";
+        /** Number of messages that the stream had delivered before the current attempt. */
+        private long messages;
+        /** Time to wait before the next attempt. */
+        private long delay;
 
         Retries(Call call) {
             this.call = call;
@@ -186,23 +265,47 @@ final class Transport {
 
         /** Makes one attempt. Returns null, after any backoff, if the call should be retried. */
         Json attempt() throws InterruptedException {
-            boolean pooled = call.lane == Call.Lane.POOLED;
-            if (pooled && !slots.tryAcquire(Clock.until(call.deadline), TimeUnit.NANOSECONDS)) {
-                return null;
+            call.patience = Math.min(PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
+            messages = call.messages;
+            delay = 0;
+            Json response = call.lane == Call.Lane.POOLED ? attemptInTurn(queueOf(call)) : conclude(send(call));
+            if (response == null) {
+                call.pause(delay);
             }
-            call.beginAttempt();
-            long position = failovers.get();
-            Endpoint endpoint = settings.endpoints.get((int) (position % size));
-            int patience = Math.min(PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
-            long messages = call.messages;
-            String token = null;
-            boolean failOver;
+            return response;
+        }
+
+        private Json attemptInTurn(CallQueue queue) throws InterruptedException {
+            CallQueue.Entry entry = queue.await(call);
             try {
-                token = login.token(call.path, call.deadline, request -> attemptLogin(request, endpoint, patience));
-                Json response = http.attempt(call, endpoint, token, patience);
-                noteServed(call, endpoint, position);
+                Outcome outcome = null;
+                if (entry.batch() != null) {
+                    outcome = entry.batch().leave(call);
+                } else if (entry.hasSlot() && !call.isOver()) {
+                    outcome = send(call);
+                }
+                Json response = outcome == null ? null : conclude(outcome);
+                if (response != null) {
+                    queue.noteServed();
+                }
                 return response;
-            } catch (IOException e) {
+            } catch (BatonException e) {
+                // A final refusal, such as BUSY, is a response too.
+                queue.noteServed();
+                throw e;
+            } finally {
+                if (entry.hasSlot()) {
+                    queue.release();
+                }
+            }
+        }
+
+        /** Returns the response or throws a final error. Otherwise prepares the retry, and returns null. */
+        Json conclude(Outcome outcome) {
+            long position = outcome.position();
+            Endpoint endpoint = endpointAt(position);
+            boolean failOver;
+            if (outcome.error() instanceof IOException e) {
                 if (call.wasAborted()) {
                     call.onBreak.accept("the client has closed its connection to " + endpoint);
                     return null;
@@ -220,15 +323,14 @@ final class Transport {
                     lastFailures.put(endpoint, failure);
                 }
                 failOver = true;
-            } catch (BatonException e) {
+            } else if (outcome.error() instanceof BatonException e) {
                 call.onBreak.accept(e.getMessage());
-                failOver = classify(e, endpoint, token);
+                failOver = classify(e, endpoint, outcome.token());
                 reason = e.reason();
                 lastFailures.put(endpoint, e.getMessage());
-            } finally {
-                if (pooled) {
-                    slots.release();
-                }
+            } else {
+                noteServed(call, endpoint, position);
+                return outcome.response();
             }
             if (call.messages > messages) {
                 timeouts = 0;
@@ -238,26 +340,10 @@ final class Transport {
                 leave(position, endpoint);
             }
             if (!failOver || ++failures % size == 0) {
-                backOff();
+                long backoff = Math.min(BACKOFF_MAX, BACKOFF_MIN << Math.min(pauses++, 10));
+                delay = ThreadLocalRandom.current().nextLong(backoff / 2, backoff);
             }
             return null;
-        }
-
-        private void backOff() throws InterruptedException {
-            long backoff = Math.min(BACKOFF_MAX, BACKOFF_MIN << Math.min(pauses++, 10));
-            call.pause(ThreadLocalRandom.current().nextLong(backoff / 2, backoff));
-        }
-
-        private Json attemptLogin(Call request, Endpoint endpoint, int patience) throws IOException {
-            running.add(request);
-            try {
-                checkOpen();
-                return http.attempt(request, endpoint, "", patience);
-            } finally {
-                call.address = request.address;
-                call.connecting = request.connecting;
-                running.remove(request);
-            }
         }
 
         /** Returns whether to retry on another endpoint or on the same one. Throws an error that is not retried. */
