@@ -264,7 +264,8 @@ def test_lost_response_has_one_effect(proxy, name, path):
     with baton.Client(proxy.endpoint) as client:
         jobs = client.queue(name)
         jobs.push("x")
-        with jobs.worker(seen.append, on_error=errors.append):
+        # The result keeps the acknowledgement out of the next claim.
+        with jobs.worker(lambda job: seen.append(job.set_result(f"{name}-out", "1")), on_error=errors.append):
             eventually(lambda: drained(jobs))
     assert (len(seen), errors, len(proxy.seen(path)) >= 2) == (1, [], True)
 

@@ -8,7 +8,7 @@ import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any, TypeVar, cast
 
-from .timing import now, wait_any
+from .timing import Signal, now, wait_any
 from .transport import Transport
 
 T = TypeVar("T")
@@ -28,6 +28,8 @@ class Pacer:
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
+        # Pulses when handlers have blocked a turn.
+        self.blocked = Signal()
         # Time that handlers have used in this turn.
         self._used = 0.0
         self._blocked_at = -math.inf
@@ -82,6 +84,7 @@ class Pacer:
             self._longest, self._longest_at = seconds, ended
         if self._used >= _TURN_BUDGET:
             self._blocked_at = ended
+            self.blocked._pulse()
             if not self._pause or self._pause.done():
                 self._pause = asyncio.ensure_future(self._await_calls(min(self._used, _PAUSE_MAX)))
 

@@ -126,6 +126,8 @@ class Request:
     deferral: float = 0
     # Called before each attempt is sent.
     on_send: Callable[[], object] | None = None
+    # Called after each attempt that failed and will be retried.
+    on_retry: Callable[[], object] | None = None
     # Called with each message of a stream, until it returns True.
     on_message: Callable[[Json], bool] | None = None
     # Called with the cause when a stream breaks, before it is reopened.
@@ -301,6 +303,8 @@ class Transport:
                     request.wait, request.encoded = 0, json.dumps({**request.body, "wait_ms": 0}).encode()
             if len(hopeless) == len(endpoints):
                 break
+            if request.on_retry:
+                request.on_retry()
             if endpoints[self._index] in tried:
                 tried.clear()
                 await wait_any(min(request.due, now() + min(backoff(rounds), request.attempt_timeout / 2)), *stops)

@@ -228,8 +228,11 @@ class Attempt:
             self._report_loss(loss)
         if verdict.delay_ms:
             fields["delay_ms" if verdict.verb == "return" else "retry_ms"] = verdict.delay_ms
+        # The server can refuse effects, which would fail the other acknowledgements of the same claim.
+        is_plain = verdict.verb == "acknowledge" and not loss and not self.job._effects
         try:
-            await worker._deliver(f"/v1/queue/{verdict.verb}", {**self.job._identity(), **fields}, request_id())
+            if not (is_plain and await worker._acknowledge_with_claim(self.job)):
+                await worker._deliver(f"/v1/queue/{verdict.verb}", {**self.job._identity(), **fields}, request_id())
         except BatonError as error:
             if not isinstance(error, Lost):
                 worker._report(error, queue=self._terms.queue)

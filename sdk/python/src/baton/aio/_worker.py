@@ -20,6 +20,7 @@ from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, OutcomeUnkn
 from ..records import Duration
 from ._attempt import Attempt, Terms
 from ._job import Job
+from ._outbox import Acknowledgement, Outbox
 from ._outcome import ChildFailed
 
 _POLL_WAIT = 25
@@ -121,6 +122,9 @@ class Worker:
         # The terms of the next poll. None until a poll or a selection has returned the queue's policy.
         self._terms: Terms | None = None
         self._attempts: dict[Attempt, asyncio.Task[None]] = {}
+        self._outbox = Outbox()
+        # Whether the latest claim got as many jobs as it asked for, so that the next one probably need not wait.
+        self._has_backlog = False
         self._started = False
         self._signalled = False
         self._unsubscribe: Callable[[], None] | None = None
@@ -199,6 +203,8 @@ class Worker:
     async def _run(self) -> None:
         engine, drained = self._engine(), Signal()
         engine.stopping._subscribe(self._stopping._set)
+        engine.pacer.blocked._subscribe(self._outbox.close)
+        self._stopping._subscribe(self._outbox.close)
         self._enclosure.watch(self._fail)
         grace = engine.spawn(self._keep_grace())
         if self._stop_on_signals:
@@ -219,6 +225,7 @@ class Worker:
             grace.cancel()
             self._enclosure.unwatch()
             engine.stopping._unsubscribe(self._stopping._set)
+            engine.pacer.blocked._unsubscribe(self._outbox.close)
             del engine.workers[self]
             self._finished._set()
 
@@ -232,20 +239,37 @@ class Worker:
             self._given_up._set()
 
     def _free_slots(self) -> int:
-        return (self._pool.size if self._pool else self._concurrency) - len(self._attempts)
+        """Includes the slots that the next claim frees with its acknowledgements."""
+        return (self._pool.size if self._pool else self._concurrency) - len(self._attempts) + len(self._outbox.held)
+
+    async def _acknowledge_with_claim(self, job: Job) -> bool:
+        """Returns False if the attempt must send the acknowledgement separately."""
+        if not self._outbox.is_open:
+            return False
+        self._outbox.held.append(acknowledgement := Acknowledgement(job))
+        self._slot_freed._pulse()
+        return await acknowledgement.is_delivered
 
     async def _claim_jobs(self) -> None:
         engine = self._engine()
         failures = misses = 0
         while not self._stopping.is_set():
-            if self._free_slots() <= 0:
+            if self._free_slots() <= 0 and not self._outbox.held:
                 await wait_any(math.inf, self._slot_freed, self._stopping)
                 continue
+            # The next claim may be a long poll, or wait for a session.
+            if not (self._has_backlog or self._outbox.held) or engine.state() != "connected":
+                self._outbox.close()
             try:
                 if self._weights and not await self._select():
                     continue
                 session = await engine.session(now() + engine.config.command_timeout, self._stopping)
                 attempts = await self._poll(session)
+                is_delayed = engine.pacer.is_congested() or any(attempt.isolated for attempt in attempts)
+                if is_delayed or self._weights or self._stopping.is_set():
+                    self._outbox.close()
+                else:
+                    self._outbox.is_open = True
                 # Claims nothing more while a job waits to start, or a suspect runs.
                 for attempt in attempts:
                     if not (passed := attempt.settled if attempt.isolated else attempt.admitted).is_set():
@@ -287,7 +311,7 @@ class Worker:
             "session": session.id,
             "client_renews": True,
             "most": most,
-            "wait_ms": _POLL_WAIT * 1000 if most and not self._weights else 0,
+            "wait_ms": _POLL_WAIT * 1000 if most and not self._weights and not self._outbox.is_open else 0,
             "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
             "value": engine.config.label or default_label(),
         }
@@ -311,11 +335,14 @@ class Worker:
         engine, body = self._engine(), self._poll_body(session)
         until, wait = (self._stopping, session.ended), body["wait_ms"] / 1000
         request = Request("/v1/queue/next", body, request_id(), deadline=math.inf, until=until, wait=wait)
+        request.on_retry = self._outbox.close
+        done = self._outbox.take(_MAX_CLAIMS)
         polled = Signal()
         session.polls.add(polled)
         try:
-            response = await engine.send(request)
+            response = await (self._exchange(request.path, body, done) if done else engine.send(request))
         except (BatonError, Interrupted) as error:
+            self._outbox.close()
             if isinstance(error, BatonError):
                 session.note(error)
             if body["most"] and request.in_doubt and not session.error():
@@ -325,7 +352,35 @@ class Worker:
             session.polls.remove(polled)
             polled._set()
         self._terms = terms = self._read_terms(body["queue"], response)
+        self._has_backlog = 0 < len(response.get("jobs", ())) == body["most"]
         return [self._start(session, terms, message) for message in response.get("jobs", ())]
+
+    async def _exchange(self, path: str, claim: Json, done: list[Acknowledgement]) -> Json:
+        """Acknowledges and claims in one call. A stop does not end it, because only its response tells the outcomes.
+
+        A failure raises `Interrupted`. The acknowledgements and the claim then go separately, and report their errors.
+        """
+        body, headers, failed = {**claim, "acknowledge": [each.message for each in done]}, request_id(), Signal()
+        first = Request(path, body, headers, until=(failed, self._grace_over), on_retry=failed._set)
+        try:
+            try:
+                response = await self._engine().send(first)
+            except (BatonError, Interrupted):
+                if not first.in_doubt:
+                    raise
+                self._outbox.close()
+                response = await self._deliver(path, body, headers)
+            for each in done:
+                each.resolve(each.message["id"] not in response.get("lost", ()))
+            return response
+        except BatonError as error:
+            if isinstance(error, OutcomeUnknown):
+                for each in done:
+                    each.resolve(OutcomeUnknown(str(error)))
+            raise Interrupted from None
+        finally:
+            for each in done:
+                each.resolve(False)
 
     def _start(self, session: Session, terms: Terms, message: Json) -> Attempt:
         claim = session.add_claim(terms.queue, message["id"], int(message["fencing_token"]))
