@@ -33,6 +33,7 @@ use crate::{Error, Lost, Session};
 #[derive(Clone)]
 pub struct DoubleBarrier {
     inner: Arc<Inner>,
+    lists_members: bool,
 }
 
 struct Inner {
@@ -207,11 +208,20 @@ impl Session {
                 lanes: Lanes::default(),
                 last: Lock::default(),
             }),
+            lists_members: true,
         })
     }
 }
 
 impl DoubleBarrier {
+    /// Enters without downloading the member list, so [`Inside::members`] is empty. The traffic of this member then does not grow
+    /// with the size of the barrier.
+    #[must_use]
+    pub fn without_member_list(mut self) -> Self {
+        self.lists_members = false;
+        self
+    }
+
     /// Waits until all members have arrived.
     ///
     /// Cancel safe: dropping the future withdraws the member.
@@ -224,8 +234,11 @@ impl DoubleBarrier {
         let mut key = MemberKey::new(inner.clone()).await?;
         let mut backoff = Backoff::new();
         loop {
-            let (mut state, mut seen) = inner.read(true).await?;
-            if state.needs_all_members(size) {
+            let (mut state, mut seen) = inner.read(self.lists_members).await?;
+            if !self.lists_members && state.needs_roster(&inner.me, session.id.lease()) {
+                (state, seen) = inner.read(true).await?;
+            }
+            if state.needs_all_members(&inner.me, size) {
                 (state, seen) = inner.read_all().await?;
             }
             let own = state.own(&inner.me, session.id.lease());
@@ -247,6 +260,10 @@ impl DoubleBarrier {
                         .attempt(inner.layout.mark_ready(&state, &roster), &mut backoff)
                         .await?;
                 }
+                EnterStep::Announce => {
+                    let announce = inner.layout.announce(&state);
+                    inner.attempt(announce, &mut backoff).await?;
+                }
                 EnterStep::Finish => {
                     inner
                         .attempt(inner.layout.finish(&state), &mut backoff)
@@ -257,7 +274,10 @@ impl DoubleBarrier {
                     return Ok(Inside {
                         key,
                         generation: state.generation,
-                        roster: state.ready.unwrap_or_default(),
+                        roster: state
+                            .ready
+                            .filter(|_| self.lists_members)
+                            .unwrap_or_default(),
                     });
                 }
                 EnterStep::Wait(until) => match inner.wait(&until, seen).await {
@@ -339,7 +359,7 @@ impl Inside {
         self.generation
     }
 
-    /// Returns the members of this generation, in arrival order.
+    /// Returns the members of this generation, in arrival order. Empty after [`DoubleBarrier::without_member_list`].
     pub fn members(&self) -> &[String] {
         &self.roster
     }
@@ -531,6 +551,10 @@ impl Inner {
                 (all, None)
             }
             Until::ReadyOrGone(id) => (gone(id), Some(put(self.layout.ready()))),
+            Until::AnnouncedOrChanged(id) => {
+                let changed = Watch::key(self.layout.member(id)).from(from).progress();
+                (changed, Some(put(self.layout.announcement())))
+            }
             Until::FinishedOrGone(id) => (gone(id), Some(put(self.layout.generation()))),
             Until::Gone(id) => (gone(id), None),
         };

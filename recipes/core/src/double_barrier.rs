@@ -5,11 +5,16 @@
 //! baton.recipes/double-barrier/<name>/member/<id>   a present member and the size it expects; attached to its lease
 //! baton.recipes/double-barrier/<name>/ready         the roster of this generation, once all members have arrived
 //! baton.recipes/double-barrier/<name>/left/<id>     a member of this generation that has left
+//! baton.recipes/double-barrier/<name>/left//opened  the announcement, a summary of the roster
 //! ```
 //!
 //! A generation starts with its first member and ends when the last one has left or crashed. One transaction then increments
 //! `generation` and deletes `ready` and `left/`. Transactions compare the mod revision of `generation`, so a delayed one has
 //! no effect on the next generation.
+//!
+//! A watch event carries the key's value, so the waiters of a large barrier watch the *announcement* instead of the roster. Earlier
+//! releases write only the roster, and the oldest member then adds the announcement. A member promises to do so with a `+` before
+//! its size. Earlier releases ignore the sign, and both tolerate and delete the announcement because it is under `left/`.
 
 use std::collections::BTreeSet;
 
@@ -30,9 +35,12 @@ const GENERATION: &str = "generation";
 const READY: &str = "ready";
 const MEMBER: &str = "member/";
 const LEFT: &str = "left/";
+const ANNOUNCEMENT: &str = "left//opened";
 
-/// Number of oldest members in a [`Layout::read`].
+/// Number of oldest members in a [`Layout::read`] with the roster.
 const OLDEST_READ: i64 = 16;
+/// Size of the largest barrier that has no announcement.
+const SMALL_SIZE_MAX: usize = 16;
 
 /// Returns the name of the barrier and the member's ID, if `key` is a member's.
 pub fn split_member(key: &[u8]) -> Option<(&str, &str)> {
@@ -74,13 +82,18 @@ impl Layout {
         self.key(READY, "")
     }
 
+    /// Returns the key of the announcement.
+    pub fn announcement(&self) -> Bytes {
+        self.key(ANNOUNCEMENT, "")
+    }
+
     /// Returns the key of a member.
     pub fn member(&self, id: &str) -> Bytes {
         self.key(MEMBER, id)
     }
 
     /// Transaction that reads a fixed number of keys, however many members there are: the oldest members, the newest one and the
-    /// keys of the member `id`. They decide every step but [`EnterStep::MarkReady`]. Only entering needs the `roster`.
+    /// keys of the member `id`. They decide every step but [`EnterStep::MarkReady`]. See also [`State::needs_roster`].
     pub fn read(&self, id: &str, roster: bool) -> TxnRequest {
         let members = |order: SortOrder, limit| {
             txn::range(RangeRequest {
@@ -96,11 +109,12 @@ impl Layout {
             ..RangeRequest::default()
         };
         let reads = vec![
-            members(SortOrder::Ascend, OLDEST_READ),
+            members(SortOrder::Ascend, if roster { OLDEST_READ } else { 1 }),
             members(SortOrder::Descend, 1),
             txn::get(&self.member(id)),
             txn::get(&self.key(LEFT, id)),
             txn::get(&self.generation()),
+            txn::get(&self.announcement()),
             txn::range(ready),
         ];
         txn::when(Vec::new(), reads)
@@ -123,18 +137,35 @@ impl Layout {
             None => if_created(&key, 0),
             Some(member) => if_modified(&key, member.mod_revision),
         };
+        let sign = if size > SMALL_SIZE_MAX { "+" } else { "" };
         txn::when(
             vec![self.same_generation(state), same_readiness, same_member],
-            vec![txn::put(&key, size.to_string().into(), lease)],
+            vec![txn::put(&key, format!("{sign}{size}").into(), lease)],
         )
     }
 
     /// Transaction for [`EnterStep::MarkReady`].
     pub fn mark_ready(&self, state: &State, roster: &[String]) -> TxnRequest {
+        let mut writes = vec![txn::put(&self.ready(), roster.join("/").into(), 0)];
+        let is_newest = |member: &&Member| Some(&member.id) == roster.last();
+        if roster.len() > SMALL_SIZE_MAX
+            && let Some(newest) = state.members.iter().find(is_newest)
+        {
+            writes.push(self.put_announcement(Announcement {
+                size: newest.size,
+                cutoff: newest.create_revision,
+            }));
+        }
         txn::when(
             vec![self.same_generation(state), if_created(&self.ready(), 0)],
-            vec![txn::put(&self.ready(), roster.join("/").into(), 0)],
+            writes,
         )
+    }
+
+    /// Transaction for [`EnterStep::Announce`]. This announcement admits no member, so each one reads the roster.
+    pub fn announce(&self, state: &State) -> TxnRequest {
+        let put = self.put_announcement(Announcement::default());
+        txn::when(vec![self.same_generation(state)], vec![put])
     }
 
     /// Transaction for [`LeaveStep::MarkLeft`].
@@ -194,6 +225,10 @@ impl Layout {
         if_modified(&self.generation(), state.generation_revision)
     }
 
+    fn put_announcement(&self, Announcement { size, cutoff }: Announcement) -> RequestOp {
+        txn::put(&self.announcement(), format!("{size}/{cutoff}").into(), 0)
+    }
+
     fn put_left(&self, id: &str) -> RequestOp {
         txn::put(&self.key(LEFT, id), Bytes::new(), 0)
     }
@@ -214,6 +249,13 @@ impl Layout {
     }
 }
 
+/// A summary of the roster: it includes every member that expects `size` and last wrote its key by the revision `cutoff`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Announcement {
+    size: usize,
+    cutoff: i64,
+}
+
 /// A member whose key exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -221,6 +263,8 @@ pub struct Member {
     pub id: String,
     /// The number of members that it expects.
     size: usize,
+    /// Whether the member performs [`EnterStep::Announce`].
+    announces: bool,
     lease: i64,
     create_revision: i64,
     /// Mod revision of its key.
@@ -238,6 +282,7 @@ pub struct State {
     pub members: Vec<Member>,
     /// The roster of this generation, once all members have arrived.
     pub ready: Option<Vec<String>>,
+    announcement: Option<Announcement>,
     /// Members of the roster that have left.
     left: BTreeSet<String>,
     /// Number of present members that a [`Layout::read`] left out of `members`.
@@ -272,11 +317,19 @@ impl State {
                     state.generation_revision = pair.mod_revision;
                 }
                 READY => state.ready = Some(value.split('/').map(str::to_owned).collect()),
+                ANNOUNCEMENT => {
+                    let (size, cutoff) = value.split_once('/').ok_or(pair)?;
+                    state.announcement = Some(Announcement {
+                        size: size.parse().map_err(|_| pair)?,
+                        cutoff: cutoff.parse().map_err(|_| pair)?,
+                    });
+                }
                 tail => {
                     if let Some(id) = tail.strip_prefix(MEMBER) {
                         state.members.push(Member {
                             id: id.to_owned(),
                             size: value.parse().map_err(|_| pair)?,
+                            announces: value.starts_with('+'),
                             lease: pair.lease,
                             create_revision: pair.create_revision,
                             mod_revision: pair.mod_revision,
@@ -323,9 +376,25 @@ impl State {
         Ok(state)
     }
 
-    /// Whether `size` members may have arrived, so that a member must read all of them to write the roster.
-    pub fn needs_all_members(&self, size: usize) -> bool {
-        self.ready.is_none() && self.unread > 0 && self.members.len() + self.unread >= size
+    /// Whether `size` members may have arrived, and the member `id` must read all of them to write the roster. Only the oldest and
+    /// the newest member do so, and either one suffices.
+    pub fn needs_all_members(&self, id: &str, size: usize) -> bool {
+        let mut writers = self.first().into_iter().chain(self.members.last());
+        self.ready.is_none()
+            && self.unread > 0
+            && self.members.len() + self.unread >= size
+            && writers.any(|member| member.id == id)
+    }
+
+    /// Whether the member's [`enter_step`](Self::enter_step) depends on the names in the roster.
+    pub fn needs_roster(&self, id: &str, lease: i64) -> bool {
+        self.ready.is_some() && !self.left.contains(id) && !self.is_announced(id, lease)
+    }
+
+    /// Whether the announcement proves that the roster includes the member.
+    fn is_announced(&self, id: &str, lease: i64) -> bool {
+        let both = self.own(id, lease).zip(self.announcement);
+        both.is_some_and(|(own, it)| own.size == it.size && own.mod_revision <= it.cutoff)
     }
 
     /// Returns the member `id` if its key is attached to `lease`.
@@ -356,13 +425,14 @@ impl State {
             }
             let counted = self.members.iter().filter(|member| member.size == size);
             let roster: Vec<String> = counted.take(size).map(|member| member.id.clone()).collect();
-            if roster.len() == size {
+            if roster.len() == size && self.unread == 0 {
                 return EnterStep::MarkReady { roster };
             }
             return EnterStep::Wait(match self.first() {
                 // The oldest member watches everything, so the barrier becomes ready even if the last member crashes right
                 // after it registers.
                 Some(first) if first.id == id => Until::AnyChange,
+                Some(first) if first.announces => Until::AnnouncedOrChanged(first.id.clone()),
                 Some(first) => Until::ReadyOrGone(first.id.clone()),
                 None => Until::AnyChange,
             });
@@ -372,10 +442,12 @@ impl State {
         };
         if self.left.contains(id) {
             EnterStep::Wait(Until::FinishedOrGone(first.id.clone()))
-        } else if !ready.iter().any(|member| member == id) {
+        } else if !self.is_announced(id, lease) && !ready.iter().any(|member| member == id) {
             EnterStep::Full {
                 roster: ready.clone(),
             }
+        } else if own == Some(first) && first.announces && self.announcement.is_none() {
+            EnterStep::Announce
         } else if own.is_some() {
             EnterStep::Entered
         } else {
@@ -419,6 +491,8 @@ pub enum EnterStep {
         /// The members, in order of arrival.
         roster: Vec<String>,
     },
+    /// An earlier release wrote the roster: wake the members that wait for the announcement.
+    Announce,
     /// The generation is ready and includes the member.
     Entered,
     /// All members of the previous generation are gone: end it.
@@ -446,6 +520,8 @@ pub enum Until {
     AnyChange,
     /// `ready` is written, or this member's key is gone.
     ReadyOrGone(String),
+    /// The announcement is written, or this member's key is gone or rewritten.
+    AnnouncedOrChanged(String),
     /// The generation ends, or this member's key is gone.
     FinishedOrGone(String),
     /// This member's key is gone.
@@ -477,6 +553,7 @@ mod tests {
         Member {
             id: id.to_owned(),
             size,
+            announces: false,
             lease,
             create_revision: 100 + lease,
             mod_revision: 100 + lease,
@@ -578,6 +655,30 @@ mod tests {
             arrived(&["a", "b"]).enter_step("a", 7, 3, true),
             EnterStep::Replaced
         );
+    }
+
+    #[test]
+    fn the_announcement_admits_only_unchanged_members_of_the_roster() {
+        let mut state = ready(&["a", "other size", "rewritten", "c", "surplus"]);
+        state.members[1].size = 2;
+        state.members[2].mod_revision = 200;
+        state.announcement = Some(Announcement {
+            size: 3,
+            cutoff: 104,
+        });
+        let members = state.members.iter();
+        let admitted = members.filter(|it| !state.needs_roster(&it.id, it.lease));
+        assert_eq!(admitted.map(|it| &it.id).collect::<Vec<_>>(), ["a", "c"]);
+    }
+
+    #[test]
+    fn a_partial_read_yields_no_roster() {
+        let mut state = arrived(&["a", "c", "d"]);
+        state.unread = 1;
+        assert!(matches!(
+            state.enter_step("c", 2, 3, true),
+            EnterStep::Wait(_)
+        ));
     }
 
     #[test]

@@ -100,6 +100,25 @@ on_both! {
         assert_eq!(server.count(ROOT).await, 1, "the count of generations");
     }
 
+    async fn the_oldest_member_announces_the_roster_of_an_earlier_release(server: Server) {
+        let (_a, a) = waiting_at_large_barrier(&server, "a").await;
+        let (_b, b) = waiting_at_large_barrier(&server, "b").await;
+        let (_c, surplus) = waiting_at_large_barrier(&server, "c").await;
+        server.client.put(Put::new(READY, "a/b/old")).await.unwrap();
+        let _inside = (a.await.unwrap().unwrap(), b.await.unwrap().unwrap());
+        assert!(matches!(surplus.await.unwrap(), Err(EnterError::Full { .. })));
+    }
+
+    async fn no_announcement_is_needed_once_the_oldest_member_runs_an_earlier_release(server: Server) {
+        let oldest = format!("{MEMBERS}old");
+        server.client.put(Put::new(&oldest, "+100")).await.unwrap();
+        let (_a, a) = waiting_at_large_barrier(&server, "a").await;
+        server.client.put(Put::new(&oldest, "100")).await.unwrap();
+        let (_b, b) = waiting_at_large_barrier(&server, "b").await;
+        server.client.put(Put::new(READY, "old/a/b")).await.unwrap();
+        drop((a.await.unwrap().unwrap(), b.await.unwrap().unwrap()));
+    }
+
     async fn reused_sessions_never_enter_a_stale_generation(server: Server) {
         let mut members = Vec::new();
         for (me, session) in NAMES.into_iter().zip(three_sessions(&server).await) {
@@ -429,6 +448,19 @@ on_both! {
         drop_without_runtime(inside);
         server.wait_for_count(MEMBERS, 0).await;
     }
+}
+
+/// Spawns `enter` at a barrier of 100 members, and returns once the member has chosen what to watch.
+async fn waiting_at_large_barrier(
+    server: &Server,
+    me: &str,
+) -> (Proxy, JoinHandle<Result<Inside, EnterError>>) {
+    let (proxy, session) = server.proxied_session(test_timeout()).await;
+    let mut watched = count_watch_streams(&proxy);
+    let barrier = session.double_barrier("stage", 100, me).unwrap();
+    let entering = tokio::spawn(async move { barrier.without_member_list().enter().await });
+    watched.wait_for(|streams| *streams >= 1).await.unwrap();
+    (proxy, entering)
 }
 
 async fn through(client: &Client, me: &str) -> DoubleBarrier {

@@ -9,6 +9,7 @@ mod config;
 mod counting;
 mod cron;
 mod double_barrier;
+mod double_barrier_cost;
 mod election;
 mod election_priority;
 mod failover;
