@@ -115,7 +115,7 @@ async fn run(
 }
 
 /// Resolves when the claim is gone although its session lives.
-async fn removal(claim: &Claim) {
+pub(super) async fn removal(claim: &Claim) {
     let (session, key) = (claim.queue.inner.session(), claim.key());
     let client = &session.client;
     let mut backoff = Backoff::new();

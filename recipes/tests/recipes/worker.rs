@@ -287,6 +287,26 @@ fn a_suspect_starts_after_the_other_jobs_and_runs_alone() {
 }
 
 #[test]
+#[ignore = "real time"]
+fn a_worker_resumes_claiming_when_the_server_takes_its_suspect_back() {
+    run_test(baton(), async |server| {
+        let crashing = server.long_session().await;
+        let queue = with_jobs(&server, &["suspect", "running"])
+            .await
+            .attempts(2);
+        let _abandoned = crashing.queue("mail").unwrap().pop().await.unwrap();
+        let (_worker, mut started) = remote_controlled(queue.worker().concurrency(2));
+        let _running = started.recv().await.unwrap();
+        server.revoke(&crashing).await;
+        server
+            .wait_for_count(&format!("{ROOT}attempt/run/"), 1)
+            .await;
+        queue.push("later").await.unwrap();
+        assert_eq!(started.recv().await.unwrap().0.payload(), "later");
+    });
+}
+
+#[test]
 fn one_worker_serves_several_queues() {
     run_test(baton(), async |server| {
         let session = server.long_session().await;

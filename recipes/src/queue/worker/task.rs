@@ -16,7 +16,7 @@ use super::{Handler, Phase, Worker};
 use crate::Error;
 use crate::queue::Job;
 use crate::queue::ack_coalescing::AckCoalescer;
-use crate::queue::monitor::WATCH_AFTER;
+use crate::queue::monitor::{WATCH_AFTER, removal};
 use crate::session::{Enclosing, Work};
 use crate::task::{Task, panic_message};
 
@@ -81,7 +81,7 @@ impl Tasks {
         let _ = phase.wait_for(|phase| *phase != Phase::Running).await;
     }
 
-    /// Runs a suspect once the worker's other jobs have ended.
+    /// Runs a suspect once the worker's other jobs have ended, unless the server takes it back first.
     async fn run_alone(&self, slot: usize, job: &ActiveJob) -> Result<(), Error> {
         let alone = async {
             let suspect = self.isolation.enter(slot).await;
@@ -93,6 +93,11 @@ impl Tasks {
             biased;
             () = self.draining() => return job.report_release().await,
             suspect = alone => suspect,
+            // Not `job.lost()`, which would start the job's time limit.
+            () = removal(&job.claim) => {
+                job.settle();
+                return Ok(());
+            }
         };
         if !job.claim.start().await? {
             job.settle();
