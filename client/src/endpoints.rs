@@ -28,6 +28,8 @@ pub(crate) struct Endpoint {
     pub(crate) address: Arc<Address>,
     dialer: Arc<Dialer>,
     failed_peers: Arc<FailedPeers>,
+    /// Random position in the failover order. With one order for all clients, a rolling restart would move them all to one member.
+    rank: u64,
     state: Mutex<State>,
     /// Signaled whenever a request to this endpoint times out.
     silent: watch::Sender<()>,
@@ -49,6 +51,7 @@ impl Endpoint {
             address: Arc::new(address),
             dialer,
             failed_peers: Arc::default(),
+            rank: chance(),
             state: Mutex::default(),
             silent: watch::Sender::new(()),
         })
@@ -267,18 +270,18 @@ impl Endpoints {
         }
     }
 
-    /// Picks the first endpoint that is not in backoff, starting at the preferred one.
+    /// Picks an endpoint that is not in backoff: the preferred one, or else the one with the lowest rank.
     pub(crate) fn choose(&self) -> Choice {
         let now = Instant::now();
         let list = self.list.read();
-        let start = self.preferred.load(Ordering::Relaxed);
+        let preferred = self.preferred_of(&list);
+        if preferred.backoff_until(now).is_none() {
+            return Choice::Now(preferred);
+        }
+        let mut by_rank: Vec<_> = list.iter().collect();
+        by_rank.sort_by_key(|endpoint| endpoint.rank);
         let mut earliest = None;
-        let from_preferred = list
-            .iter()
-            .cycle()
-            .skip(start % list.len())
-            .take(list.len());
-        for endpoint in from_preferred {
+        for endpoint in by_rank {
             match endpoint.backoff_until(now) {
                 None => return Choice::Now(endpoint.clone()),
                 Some(until) => earliest = Some(earliest.map_or(until, |e: Instant| e.min(until))),
@@ -337,4 +340,24 @@ fn parse<E: AsRef<str>>(
         ));
     }
     Ok(list)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use crate::Client;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_clients_of_a_failed_endpoint_spread_over_the_others() {
+        let mut chosen = BTreeSet::new();
+        for _ in 0..40 {
+            let client = Client::new(["a:1", "b:1", "c:1"]).unwrap();
+            let endpoints = &client.shared.core.endpoints;
+            endpoints.preferred.store(0, super::Ordering::Relaxed);
+            endpoints.failed("a:1", String::new());
+            chosen.insert(endpoints.chosen().await.address.text.clone());
+        }
+        assert_eq!(Vec::from_iter(chosen), ["b:1", "c:1"]);
+    }
 }
