@@ -32,6 +32,8 @@ final class Call {
     long latest;
     /** Keeps the call out of batches, which it could delay. */
     boolean mayBlock;
+    /** Gives up instead of retrying, unless an attempt may have taken effect. */
+    boolean optional;
     /** Factor for the timeouts of the next attempt, which grows so that a slow cluster still succeeds. */
     int patience = 1;
     /** Runs just before each attempt is sent. */

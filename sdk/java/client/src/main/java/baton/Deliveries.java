@@ -16,7 +16,7 @@ final class Deliveries {
         this.context = context;
     }
 
-    void run(Call call) {
+    Json run(Call call) {
         synchronized (this) {
             running.add(call);
             if (limited) {
@@ -24,7 +24,7 @@ final class Deliveries {
             }
         }
         try {
-            context.transport.run(call);
+            return context.transport.run(call);
         } finally {
             synchronized (this) {
                 running.remove(call);

@@ -60,6 +60,10 @@ final class JobEffects {
         sealed = true;
     }
 
+    synchronized boolean isEmpty() {
+        return output == null && !hasWrites();
+    }
+
     synchronized boolean hasWrites() {
         return !results.isEmpty() || !followUps.isEmpty();
     }

@@ -22,6 +22,14 @@ final class JobOutcome {
     }
 
     Result acknowledge() {
+        try {
+            // The server can refuse effects, which would fail the other acknowledgements of the same call.
+            if (job.effects.isEmpty() && job.knownLoss() == null && worker.outbox.acknowledge(job)) {
+                return new Result(Hook.Outcome.OK, null);
+            }
+        } catch (BatonException e) {
+            return refused(e, false);
+        }
         BatonException error = send("/v1/queue/acknowledge", job.effects.addTo(job.claim(), job.terms.hasJobOptions()));
         if (error == null) {
             return new Result(Hook.Outcome.OK, null);

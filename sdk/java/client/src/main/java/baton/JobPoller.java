@@ -7,8 +7,9 @@ import java.util.concurrent.TimeUnit;
 
 /** Claims the jobs of a worker. Only the worker's own thread uses it. */
 final class JobPoller {
+    static final int MAX_BATCH = 60;
+
     private static final int DEFAULT_ATTEMPTS = 25;
-    private static final int MAX_BATCH = 60;
     private static final long POLL_MILLIS = 20_000;
     private static final long MISS_PAUSE = Clock.millis(25);
     private static final int MAX_MISSES = 8;
@@ -23,6 +24,10 @@ final class JobPoller {
     private Terms terms;
     /** Number of consecutive selections whose jobs other workers have claimed first. */
     private int misses;
+    /** The session of the latest claim, or null if the next claim must not carry acknowledgements. */
+    private Session lastSession;
+    /** Whether the latest claim got as many jobs as it asked for, so that the next one probably need not wait. */
+    private boolean hasBacklog;
 
     /** One queue of a worker. */
     record Route(int weight, Worker.Handler handler) {}
@@ -49,21 +54,29 @@ final class JobPoller {
 
     /** Polls until the worker is stopping, or until an error that a retry does not fix. */
     void run() {
-        for (int free = worker.awaitFreeSlots(); !task.isStopping(); free = worker.awaitFreeSlots()) {
-            try {
-                for (Attempt attempt : poll(free)) {
-                    if (attempt.job.isIsolated()) {
-                        CompletableFuture.anyOf(attempt.settled, worker.stopping)
-                                .join();
-                    }
-                }
-            } catch (BatonException e) {
-                recover(e);
+        try {
+            while (worker.awaitSlot()) {
+                step();
             }
+        } finally {
+            worker.outbox.close();
+        }
+    }
+
+    private void step() {
+        try {
+            for (Attempt attempt : poll()) {
+                if (attempt.job.isIsolated()) {
+                    CompletableFuture.anyOf(attempt.settled, worker.stopping).join();
+                }
+            }
+        } catch (BatonException e) {
+            recover(e);
         }
     }
 
     private void recover(BatonException error) {
+        stopCombining();
         if (terms != null && terms.hasJobOptions() && error.getMessage().contains("unknown field")) {
             // An older server has taken over the endpoint.
             terms = null;
@@ -76,13 +89,69 @@ final class JobPoller {
         task.pause();
     }
 
-    private List<Attempt> poll(int free) {
+    private List<Attempt> poll() {
         if (routes.size() > 1) {
-            return pollSeveral(free);
+            return pollSeveral(worker.freeSlots());
         }
         String name = routes.keySet().iterator().next();
+        if (lastSession != null && lastSession.loss() == null) {
+            if (!worker.outbox.isEmpty()) {
+                return acknowledgeAndClaim(lastSession, name);
+            } else if (hasBacklog) {
+                return claim(lastSession, name, worker.freeSlots(), 0);
+            }
+        }
+        stopCombining();
+        int free = worker.freeSlots();
+        if (free == 0) {
+            return List.of();
+        }
         // The first call claims nothing, because the other fields depend on its response.
         return terms == null ? claim(name, 0, 0) : claim(name, free, POLL_MILLIS);
+    }
+
+    private void stopCombining() {
+        lastSession = null;
+        worker.outbox.close();
+    }
+
+    /**
+     * Acknowledges the jobs in the outbox and claims new ones, without waiting. If the call fails without effect, the
+     * acknowledgements and the next claim are sent separately, and each reports its own error.
+     */
+    private List<Attempt> acknowledgeAndClaim(Session session, String name) {
+        List<Outbox.Entry> done = worker.outbox.take();
+        long poll = 0;
+        try {
+            poll = session.claims.beginPoll();
+            int most = Math.min(worker.freeSlots(), MAX_BATCH);
+            List<Json> claims = done.stream()
+                    .map(entry -> entry.job().claim().without("queue"))
+                    .toList();
+            Json request = request(session, name).with("most", most).with("acknowledge", claims);
+            Call call = nextCall(request, 0);
+            call.optional = true;
+            // A stop does not cancel the call, because only its response says what it has acknowledged and claimed.
+            Json response = worker.deliveries.run(call);
+            List<String> lost = response.list("lost", String.class);
+            // The new jobs are queued first, so that each woken thread finds its next job.
+            List<Attempt> started = start(session, name, most, response);
+            for (Outbox.Entry entry : done) {
+                if (!lost.contains(entry.job().id())) {
+                    entry.accepted().complete(true);
+                }
+            }
+            return started;
+        } catch (BatonException e) {
+            stopCombining();
+            if (e instanceof OutcomeUnknownException) {
+                done.forEach(entry -> entry.accepted().completeExceptionally(e));
+            }
+            return List.of();
+        } finally {
+            worker.outbox.release(done);
+            session.claims.endPoll(poll);
+        }
     }
 
     private List<Attempt> pollSeveral(int free) {
@@ -114,16 +183,16 @@ final class JobPoller {
     /** Claims jobs, and starts an attempt for each. */
     private List<Attempt> claim(String name, int most, long waitMillis) {
         Session session = Threads.uninterruptibly(() -> context.session(Clock.after(context.settings.timeout)));
+        return claim(session, name, most, waitMillis);
+    }
+
+    private List<Attempt> claim(Session session, String name, int most, long waitMillis) {
         Json request =
                 request(session, name).with("most", Math.min(most, MAX_BATCH)).with("wait_ms", waitMillis);
-        Call call = new Call("/v1/queue/next", request, Clock.NEVER).write().longPoll(Clock.millis(waitMillis));
+        Call call = nextCall(request, waitMillis);
         long poll = session.claims.beginPoll();
         try {
-            Json response = session.run(task.track(call));
-            terms = termsOf(name, response);
-            return jobsOf(session, response).stream()
-                    .map(job -> worker.start(job, routes.get(name).handler()))
-                    .toList();
+            return start(session, name, Math.min(most, MAX_BATCH), session.run(task.track(call)));
         } catch (BatonException e) {
             if (session.loss() != null) {
                 return List.of();
@@ -134,6 +203,27 @@ final class JobPoller {
         } finally {
             session.claims.endPoll(poll);
         }
+    }
+
+    private Call nextCall(Json request, long waitMillis) {
+        Call call = new Call("/v1/queue/next", request, Clock.NEVER).write().longPoll(Clock.millis(waitMillis));
+        call.onBreak = cause -> worker.outbox.close();
+        return call;
+    }
+
+    private List<Attempt> start(Session session, String name, int most, Json response) {
+        terms = termsOf(name, response);
+        List<Job> jobs = jobsOf(session, response);
+        hasBacklog = most > 0 && jobs.size() == most;
+        if (routes.size() > 1 || jobs.stream().anyMatch(Job::isIsolated)) {
+            stopCombining();
+        } else {
+            lastSession = session;
+            worker.outbox.open();
+        }
+        return jobs.stream()
+                .map(job -> worker.start(job, routes.get(name).handler()))
+                .toList();
     }
 
     private Json request(Session session, String name) {

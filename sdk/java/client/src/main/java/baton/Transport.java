@@ -101,6 +101,8 @@ final class Transport {
                 Json response = retries.attempt();
                 if (response != null) {
                     return response;
+                } else if (call.optional && !call.uncertain) {
+                    throw retries.giveUp();
                 }
             }
         } finally {

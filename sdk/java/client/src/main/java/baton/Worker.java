@@ -33,6 +33,7 @@ public final class Worker implements AutoCloseable {
     final Task task;
     final int concurrency;
     final Deliveries deliveries;
+    final Outbox outbox;
     final CompletableFuture<Void> stopping = new CompletableFuture<>();
 
     private final Context context;
@@ -200,6 +201,7 @@ public final class Worker implements AutoCloseable {
         pool = context.threads.pool("job", concurrency);
         task = new Task(context, "worker");
         deliveries = new Deliveries(context);
+        outbox = new Outbox(running);
         poller = new JobPoller(this, context, routes, options.attempts, options.timeLimit);
         long patience = TimeUnit.NANOSECONDS.convert(grace.plus(GIVE_UP_TIMEOUT.multipliedBy(hooked ? 2 : 1)));
         task.start(hooked ? this::workUntilExit : this::work, new Shutdown.Loop(this::stop, patience));
@@ -233,15 +235,23 @@ public final class Worker implements AutoCloseable {
         close();
     }
 
-    int awaitFreeSlots() {
+    /** Waits for a free slot or an acknowledgement in the outbox. Returns false once the worker is stopping. */
+    boolean awaitSlot() {
         return Threads.uninterruptibly(() -> {
             synchronized (running) {
-                while (running.size() >= concurrency && !task.isStopping()) {
+                while (freeSlots() == 0 && outbox.isEmpty() && !task.isStopping()) {
                     running.wait();
                 }
-                return concurrency - running.size();
+                return !task.isStopping();
             }
         });
+    }
+
+    /** A job that is claimed for a vacating slot waits in the pool until an earlier attempt has ended. */
+    int freeSlots() {
+        synchronized (running) {
+            return Math.max(0, concurrency - running.size() + outbox.vacatingSlots());
+        }
     }
 
     List<Attempt> attempts() {
@@ -286,6 +296,7 @@ public final class Worker implements AutoCloseable {
         attempt.job.detach();
         synchronized (running) {
             running.remove(attempt);
+            outbox.forget(attempt.job);
             running.notifyAll();
         }
         attempt.settled.complete(null);
@@ -327,6 +338,7 @@ public final class Worker implements AutoCloseable {
             if (!task.isStopping()) {
                 graceTimer = context.threads.schedule(TimeUnit.NANOSECONDS.convert(grace), this::endGrace);
                 task.stop();
+                outbox.close();
                 running.notifyAll();
             }
         }
