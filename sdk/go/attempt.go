@@ -13,9 +13,9 @@ import (
 // attempt is one run of a job. It occupies a slot of its worker until the outcome is reported and the handler has returned.
 type attempt struct {
 	*claim
-	w        *worker
-	observed *observation
-	outcome  sync.Once
+	w                    *worker
+	observed             *observation
+	outcome, reservation sync.Once
 	// settled is closed once the outcome is reported. A handler that is past its time limit may still run.
 	settled chan struct{}
 }
@@ -47,11 +47,19 @@ func (s *attemptSet) snapshot() map[*attempt]bool {
 // start runs a claimed job in the background.
 func (w *worker) start(stopping context.Context, job wireJob, c *claim) *attempt {
 	a := &attempt{claim: c, w: w, settled: make(chan struct{})}
-	_ = w.slots.acquire(context.Background())
+	w.reserved.Add(1)
 	w.handlers.Add(1)
 	w.unsettled.add(a)
 	go a.run(stopping, job)
 	return a
+}
+
+// endReservation lets the worker claim another job for the attempt's slot.
+func (a *attempt) endReservation() {
+	a.reservation.Do(func() {
+		a.w.reserved.Add(-1)
+		notify(a.w.wake)
+	})
 }
 
 // dismissal is the loss that signals a handler at the end of the grace period. The job is still claimed.
@@ -60,12 +68,15 @@ func dismissal() *Error { return lostError(LossClaimEnded, "the worker is stoppi
 // run calls the handler and reports the outcome.
 func (a *attempt) run(stopping context.Context, job wireJob) {
 	w := a.w
+	// The slot's previous job may still be reporting its acknowledgement to the hooks.
+	_ = w.slots.acquire(context.Background())
 	work := &activity{kind: "job of queue", name: a.id.Queue, owned: &a.ownership, goroutine: goroutineID()}
 	begun := w.c.activities.begin(work)
 	leave := sync.OnceFunc(func() {
 		w.c.activities.end(work)
 		a.forget()
 		w.slots.release()
+		a.endReservation()
 		w.handlers.Done()
 	})
 	defer leave()

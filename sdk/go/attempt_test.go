@@ -114,6 +114,7 @@ func TestOutcomesAreDeliveredAfterTheSessionsDeadline(t *testing.T) {
 	must(q.PushMany(ctx, []baton.NewJob{{Payload: 1}, {Payload: 2}, {Payload: 3}}))(t)
 	w := startWorker[int](ctx, t, p.client(t, baton.Options{TTL: shortTTL}).Queue("q"), baton.Concurrency(3), baton.Attempts(1))
 	early, late, failing := receive(t, w.attempts), receive(t, w.attempts), receive(t, w.attempts)
+	p.set("/v1/queue/next", badGateway)
 	early.result <- nil
 	// The server keeps the session, but the client never hears of a renewal.
 	p.set("/v1/session/renew", loseResponse)
@@ -122,6 +123,7 @@ func TestOutcomesAreDeliveredAfterTheSessionsDeadline(t *testing.T) {
 	late.result <- nil
 	failing.result <- errors.New("interrupted")
 	p.set("/v1/queue/acknowledge", nil)
+	p.set("/v1/queue/next", nil)
 	ok(t, receive(t, w.stopped))
 	equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1})
 }

@@ -122,7 +122,7 @@ func (s *session) returnStrays() {
 		s.lock()
 		strays, polls := s.strays, maps.Clone(s.polls)
 		s.unlock()
-		// A poll ends with its session at the latest.
+		// A poll ends with the transport at the latest.
 		for done := range polls {
 			<-done
 		}
@@ -146,6 +146,13 @@ func (c *claim) amend(change func() error) error {
 		return c.ended
 	}
 	return change()
+}
+
+// hasEffects reports whether the acknowledgement does more than end the job.
+func (c *claim) hasEffects() bool {
+	c.s.lock()
+	defer c.s.unlock()
+	return c.output != nil || len(c.results)+len(c.followUps.jobs) > 0
 }
 
 // acknowledgement returns the fields of an AcknowledgeJob request, and whether it has results or follow-ups.

@@ -37,6 +37,8 @@ type request struct {
 	// persistent exempts the call from Options.Timeout.
 	persistent bool
 	stream     bool
+	// optional ends the call after a failure, unless an attempt may have taken effect.
+	optional bool
 	// mayBlock keeps the call out of batches, which it could delay.
 	mayBlock bool
 	// sent, if not nil, is set if any attempt may have reached a server.

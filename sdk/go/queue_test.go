@@ -221,7 +221,9 @@ func TestResultsThatAreTooLargeForAProxyFailTheJob(t *testing.T) {
 	q := p.client(t, baton.Options{}).Queue("q")
 	must(q.Push(ctx, "job"))(t)
 	w := startWorker[string](ctx, t, q, baton.Attempts(1))
-	receive(t, w.attempts).result <- nil
+	a := receive(t, w.attempts)
+	a.SetResult("k", nil)
+	a.result <- nil
 	is(t, receive(t, w.errors), baton.ErrInvalid)
 	awaitStats(ctx, t, q, baton.QueueStats{Dead: 1, IdleWorkers: 1})
 }
@@ -298,6 +300,8 @@ func TestLostResponsesDeliverAndAcknowledgeAJobOnce(t *testing.T) {
 	w := startWorker[string](ctx, t, q)
 	a := receive(t, w.attempts)
 	equal(t, a.Attempt, 1)
+	// With a result, the acknowledgement is its own call.
+	a.SetResult("k", nil)
 	a.result <- nil
 	awaitStats(ctx, t, q, baton.QueueStats{IdleWorkers: 1})
 	equal(t, len(w.errors)+len(w.attempts), 0)

@@ -160,6 +160,9 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 		if err != nil {
 			return nil, err
 		}
+		if req.optional && !r.inDoubt {
+			break
+		}
 		if r.req.waitsOnce && r.req.wait > 0 {
 			body := maps.Clone(req.body)
 			delete(body, "wait_ms")

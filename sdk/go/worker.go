@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -131,7 +132,12 @@ type worker struct {
 	onError                  func(error)
 	enclosing                enclosure
 
-	slots     semaphore
+	slots semaphore
+	// reserved counts the attempts that have a slot or wait for one, except those that a claim has acknowledged.
+	reserved atomic.Int64
+	outbox   outbox
+	// wake tells claimJobs that reserved has fallen or the outbox has grown.
+	wake      chan struct{}
 	handlers  sync.WaitGroup
 	unsettled attemptSet
 	// graceOver ends when the handlers of a stopping worker must give up.
@@ -144,6 +150,8 @@ type worker struct {
 	misses int
 	// hasJobOptions comes from the last response.
 	hasJobOptions bool
+	// hasBacklog is whether the last claim got all the jobs that it asked for, so that the next one probably need not wait.
+	hasBacklog bool
 	// suspect is the isolated attempt that the last poll has started, or nil.
 	suspect *attempt
 }
@@ -166,7 +174,7 @@ func (w *worker) run(ctx context.Context) error {
 	defer abandon()
 	running, finish := context.WithCancel(context.Background())
 	w.slots, w.graceOver, w.abandoned = make(semaphore, w.concurrency), graceOver, abandoned
-	w.unsettled.all = map[*attempt]bool{}
+	w.unsettled.all, w.wake = map[*attempt]bool{}, make(chan struct{}, 1)
 
 	// The grace period runs while the last poll is being abandoned.
 	var helpers taskGroup

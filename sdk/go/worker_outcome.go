@@ -52,6 +52,13 @@ func (a *attempt) conclude(result, signal error) (Outcome, error) {
 func isLoss(signal error) bool { return signal != nil && detailsOf(signal).Code != LossClaimEnded }
 
 func (a *attempt) acknowledge(signal error) error {
+	// The server can refuse effects, which would fail the other acknowledgements of the same call.
+	if signal == nil && !a.hasEffects() {
+		if err := a.w.outbox.acknowledge(a); err != errSendSeparately {
+			a.reportRefusal(err)
+			return err
+		}
+	}
 	body, writes := a.acknowledgement()
 	refusal := a.send("acknowledge", body)
 	err, gone := refusal, errors.Is(refusal, ErrLost)
@@ -131,12 +138,8 @@ func (a *attempt) send(verb string, body object) error {
 // deliver retries a call until the server decides it, or until shortly after the grace period of a stopping worker. The end
 // of the session does not end the retries: the server may still know the claim, and fences the call.
 func (w *worker) deliver(ctx context.Context, req request) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := w.deliveryContext(ctx)
 	defer cancel()
-	defer context.AfterFunc(w.graceOver, func() {
-		sleep(ctx, cleanupTimeout)
-		cancel()
-	})()
 	req.persistent = true
 	for retries := 0; ; retries++ {
 		_, err := w.c.t.call(ctx, req, nil)
@@ -146,8 +149,25 @@ func (w *worker) deliver(ctx context.Context, req request) error {
 		case isRefusal(err), errors.Is(err, ErrClosed):
 			return err
 		case !sleep(ctx, backoff(retries)):
-			return newError(ErrOutcomeUnknown, "the worker stopped before %s was confirmed: %v", req.path, err)
+			return unconfirmedError(req, err)
 		}
+	}
+}
+
+func unconfirmedError(req request, err error) error {
+	return newError(ErrOutcomeUnknown, "the worker stopped before %s was confirmed: %v", req.path, err)
+}
+
+// deliveryContext returns a child of ctx that ends shortly after the grace period.
+func (w *worker) deliveryContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(w.graceOver, func() {
+		sleep(ctx, cleanupTimeout)
+		cancel()
+	})
+	return ctx, func() {
+		stop()
+		cancel()
 	}
 }
 

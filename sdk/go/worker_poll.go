@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -42,10 +43,12 @@ func (src *source) setPolicy(stored wirePolicy) QueuePolicy {
 
 // claimJobs polls until ctx ends, or until an error that retrying does not fix.
 func (w *worker) claimJobs(ctx context.Context) error {
-	for failures := 0; w.slots.acquire(ctx) == nil && ctx.Err() == nil; {
-		// Only this goroutine takes slots, so the free ones stay free.
-		w.slots.release()
+	defer w.outbox.close()
+	for failures := 0; w.awaitSlot(ctx); {
 		queue, err := w.poll(ctx)
+		if err != nil || w.suspect != nil {
+			w.outbox.close()
+		}
 		if w.suspect != nil {
 			await(ctx, w.suspect.settled)
 			w.suspect = nil
@@ -67,11 +70,20 @@ func (w *worker) claimJobs(ctx context.Context) error {
 	return nil
 }
 
+// freeSlots does not fall until claimJobs starts a job.
+func (w *worker) freeSlots() int { return w.concurrency - int(w.reserved.Load()) }
+
+// awaitSlot waits until a slot is free, or an acknowledgement in the outbox can free one. It reports false if ctx ends.
+func (w *worker) awaitSlot(ctx context.Context) bool {
+	for w.freeSlots() == 0 && w.outbox.isEmpty() && await(ctx, w.wake) {
+	}
+	return ctx.Err() == nil
+}
+
 // poll waits for jobs, claims them and starts their handlers. It returns the queue that it polled, or "".
 func (w *worker) poll(ctx context.Context) (queue string, err error) {
 	if len(w.sources) == 1 {
-		_, err = w.claimFrom(ctx, w.sources[w.name], claimBatchMax, longPoll)
-		return w.name, err
+		return w.name, w.pollOnly(ctx, w.sources[w.name])
 	}
 	src, err := w.selectSource(ctx)
 	if src == nil {
@@ -87,6 +99,23 @@ func (w *worker) poll(ctx context.Context) (queue string, err error) {
 		sleep(ctx, backoff(min(w.misses-2, 2)))
 	}
 	return src.name, err
+}
+
+// pollOnly polls the queue of a worker that has no other.
+func (w *worker) pollOnly(ctx context.Context, src *source) (err error) {
+	defer time.AfterFunc(outboxDelayMax, w.outbox.close).Stop()
+	switch held := w.outbox.take(); {
+	case len(held) > 0:
+		w.acknowledgeAndClaim(ctx, src, held)
+	case w.freeSlots() == 0:
+		// The timer of the previous poll has just emptied the outbox.
+	case w.hasBacklog:
+		_, err = w.claimFrom(ctx, src, claimBatchMax, 0)
+	default:
+		w.outbox.close()
+		_, err = w.claimFrom(ctx, src, claimBatchMax, longPoll)
+	}
+	return err
 }
 
 // selectSource waits until one of the queues has a job. It returns nil if none has one in time.
@@ -114,6 +143,7 @@ func (w *worker) selectSource(ctx context.Context) (*source, error) {
 
 type pollResponse struct {
 	Jobs          []wireJob
+	Lost          []string
 	Policy        wirePolicy
 	HasJobOptions bool `json:"has_job_options"`
 }
@@ -125,16 +155,8 @@ func (w *worker) claimFrom(ctx context.Context, src *source, most int, wait time
 		return 0, err
 	}
 	defer s.beginPoll()()
-	body := object{"queue": src.name, "session": s.id, "client_renews": true, "value": w.c.label, "most": 0}
-	req := request{path: "/v1/queue/next", body: body}
-	// A call claims nothing until the policy is known, because the limit on attempts depends on it.
-	if src.policy.Load() != nil {
-		body["most"], body["wait_ms"], body["attempts"] = min(most, cap(w.slots)-len(w.slots)), millis(wait), w.attemptLimit(src)
-		req.id, req.lane, req.wait, req.persistent = newRequestID(), laneLong, wait, true
-		if w.hasJobOptions {
-			body["enforce_time_limit"], body["time_limit_ms"], body["isolate"] = true, min(millis(w.timeLimit), math.MaxUint32), true
-		}
-	}
+	most = min(most, w.freeSlots())
+	req := w.claimRequest(s, src, most, wait)
 	var response pollResponse
 	if _, err = s.call(ctx, req, &response); err != nil {
 		if !s.alive() {
@@ -145,14 +167,80 @@ func (w *worker) claimFrom(ctx context.Context, src *source, most int, wait time
 			return 0, err
 		}
 		// The poll may have claimed jobs, which would stay claimed for as long as the session lives.
-		body["abandon"], req.wait, response = true, 0, pollResponse{}
+		req.body["abandon"], req.wait, response = true, 0, pollResponse{}
 		if failure := s.deliver(req, &response); failure != nil {
 			w.report(src.name, fmt.Errorf("cannot abandon a poll: %w", failure))
 			return 0, err
 		}
 	}
+	w.startJobs(ctx, s, src, most, response)
+	return len(response.Jobs), err
+}
+
+// acknowledgeAndClaim acknowledges jobs and claims new ones in one call, without waiting. If the server refuses the call, the
+// acknowledgements and the next claim are sent separately, and each reports its own error.
+func (w *worker) acknowledgeAndClaim(stopping context.Context, src *source, held []heldAcknowledgement) {
+	var response pollResponse
+	result := errSendSeparately
+	// The results come last, so that a lost session is not closed before the new jobs have been returned.
+	defer func() {
+		for _, each := range held {
+			if slices.Contains(response.Lost, each.id.ID) {
+				each.result <- errSendSeparately
+			} else {
+				each.result <- result
+			}
+		}
+	}()
+	s := held[0].s
+	if !s.alive() {
+		return
+	}
+	defer s.beginPoll()()
+	most, done := min(w.freeSlots()+len(held), claimBatchMax), make([]object, len(held))
+	for i, each := range held {
+		done[i] = object{"id": each.id.ID, "fencing_token": each.id.Token}
+	}
+	req := w.claimRequest(s, src, most, 0)
+	req.body["acknowledge"], req.optional = done, true
+	// A stop does not cancel the call, because its response is the only record of what it has acknowledged and claimed.
+	ctx, cancel := w.deliveryContext(context.Background())
+	defer cancel()
+	if _, err := s.t.call(ctx, req, &response); err != nil {
+		if ctx.Err() != nil {
+			result = unconfirmedError(req, err)
+		}
+		w.outbox.close()
+		return
+	}
+	for _, each := range held {
+		each.endReservation()
+	}
+	result = nil
+	w.startJobs(stopping, s, src, most, response)
+}
+
+func (w *worker) claimRequest(s *session, src *source, most int, wait time.Duration) request {
+	body := object{"queue": src.name, "session": s.id, "client_renews": true, "value": w.c.label, "most": 0}
+	req := request{path: "/v1/queue/next", body: body}
+	// A call claims nothing until the policy is known, because the limit on attempts depends on it.
+	if src.policy.Load() != nil {
+		body["most"], body["wait_ms"], body["attempts"] = most, millis(wait), w.attemptLimit(src)
+		req.id, req.lane, req.wait, req.persistent = newRequestID(), laneLong, wait, true
+		if w.hasJobOptions {
+			body["enforce_time_limit"], body["time_limit_ms"], body["isolate"] = true, min(millis(w.timeLimit), math.MaxUint32), true
+		}
+	}
+	return req
+}
+
+// startJobs applies the response to a claim of up to most jobs.
+func (w *worker) startJobs(ctx context.Context, s *session, src *source, most int, response pollResponse) {
 	policy := src.setPolicy(response.Policy)
-	w.hasJobOptions = response.HasJobOptions
+	w.hasJobOptions, w.hasBacklog = response.HasJobOptions, len(response.Jobs) == most
+	if len(w.sources) == 1 {
+		w.outbox.open()
+	}
 	for _, job := range response.Jobs {
 		c := s.newClaim(context.WithoutCancel(ctx), claimID{src.name, job.ID, job.Token}, claimTerms{
 			source: src, ownAttempts: job.MaxAttempts, hasJobOptions: response.HasJobOptions,
@@ -162,7 +250,6 @@ func (w *worker) claimFrom(ctx context.Context, src *source, most int, wait time
 			w.suspect = a
 		}
 	}
-	return len(response.Jobs), err
 }
 
 // attemptLimit returns the attempts field of a request, in which 0 selects the policy's limit.
