@@ -17,7 +17,9 @@ final class Call {
         /** A renewal or a login, which never waits for other calls. */
         URGENT,
         /** A stream or a long poll, which takes no slot and is reopened when the client fails over. */
-        LONG
+        LONG,
+        /** A check of an endpoint's preferred address, on a connection of its own. */
+        PROBE
     }
 
     final String path;

@@ -214,6 +214,12 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
+        /** Sets the order of the endpoints. The variable is BATON_ENDPOINT_ORDER, and the default is random. */
+        public Builder endpointOrder(EndpointOrder order) {
+            given.endpointOrder = order;
+            return this;
+        }
+
         /** Sets how long holds outlive a crash of this process. The variable is BATON_TTL, and the default is 10 s. */
         public Builder ttl(Duration ttl) {
             given.ttl = ttl;

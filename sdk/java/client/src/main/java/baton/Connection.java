@@ -34,6 +34,7 @@ final class Connection {
     private static final Pattern STATUS_LINE = Pattern.compile("HTTP/1\\.([01]) (\\d{3})( .*)?");
 
     final Endpoint endpoint;
+    final long createdAt = Clock.now();
     /** Null until {@link #connect} is called. */
     InetAddress address;
 

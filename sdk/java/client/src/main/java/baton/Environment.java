@@ -2,6 +2,7 @@ package baton;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.regex.Matcher;
@@ -38,6 +39,14 @@ final class Environment {
             case "1", "t", "T", "true", "True", "TRUE" -> true;
             case "0", "f", "F", "false", "False", "FALSE" -> false;
             default -> throw invalid(name, value, "expected true or false");
+        });
+    }
+
+    Optional<EndpointOrder> order(String name) {
+        return text(name).map(value -> switch (value.toLowerCase(Locale.ROOT)) {
+            case "random" -> EndpointOrder.RANDOM;
+            case "listed" -> EndpointOrder.LISTED;
+            default -> throw invalid(name, value, "expected random or listed");
         });
     }
 

@@ -23,16 +23,18 @@ final class Http {
     private final Threads threads;
     private final Deque<Connection> idle = new ArrayDeque<>();
     private final Deque<Connection> idleUrgent = new ArrayDeque<>();
-    private final Addresses addresses = new Addresses();
+    private final Addresses addresses;
 
     /** Whether any endpoint has served a call under /v1/. After that, a bare 404 comes from a proxy. */
     private volatile boolean served;
 
-    private boolean closed;
+    /** Connections that were created up to this time are not reused. */
+    private long retiredUntil = -1;
 
     Http(Settings settings, Threads threads) {
         this.settings = settings;
         this.threads = threads;
+        addresses = new Addresses(settings.endpointOrder);
     }
 
     /**
@@ -42,7 +44,7 @@ final class Http {
      * @throws BatonException if the server responded with an error
      */
     Json attempt(Call call, Endpoint endpoint, String token) throws IOException {
-        Connection pooled = takeIdle(call, endpoint);
+        Connection pooled = call.lane == Call.Lane.PROBE ? null : takeIdle(call, endpoint);
         if (pooled != null) {
             try {
                 return attempt(call, pooled, token);
@@ -115,7 +117,10 @@ final class Http {
         Future<?> watchdog = watch(call, connection, timeout);
         try {
             long began = Clock.now();
-            connection.connect(addresses.choose(connection.endpoint), tls);
+            InetAddress address = call.lane == Call.Lane.PROBE
+                    ? addresses.resolve(connection.endpoint).get(0)
+                    : addresses.choose(connection.endpoint);
+            connection.connect(address, tls);
             call.connecting = Clock.now() - began;
         } finally {
             watchdog.cancel(false);
@@ -130,7 +135,7 @@ final class Http {
         return (token.isEmpty() ? "" : "Authorization: " + token + "\r\n")
                 + (call.requestId == null ? "" : "Grpc-Metadata-Baton-Request-Id: " + call.requestId + "\r\n")
                 + (call.fencingToken == 0 ? "" : "Grpc-Metadata-Baton-Fencing-Token: " + call.fencingToken + "\r\n")
-                + (call.onMessage == null ? "" : "Grpc-Metadata-Hasleader: true\r\n");
+                + (call.onMessage == null && call.lane != Call.Lane.PROBE ? "" : "Grpc-Metadata-Hasleader: true\r\n");
     }
 
     /** Unwraps a line of a stream, or one result of a batch. */
@@ -200,7 +205,14 @@ final class Http {
     }
 
     private synchronized void recycle(Call call, Connection connection, boolean intact) {
-        if (intact && !closed && connection.isReusable() && idleOf(call).size() < IDLE_MAX) {
+        if (call.lane == Call.Lane.URGENT) {
+            // An idle client makes only renewals, so no other call would find the connections that the peer has closed.
+            while (!idle.isEmpty() && idle.peekLast().isStale()) {
+                idle.removeLast().close();
+            }
+        }
+        boolean retired = call.lane == Call.Lane.PROBE || connection.createdAt <= retiredUntil;
+        if (intact && !retired && connection.isReusable() && idleOf(call).size() < IDLE_MAX) {
             idleOf(call).addFirst(connection);
         } else {
             connection.close();
@@ -222,10 +234,22 @@ final class Http {
         return call.lane == Call.Lane.URGENT ? idleUrgent : idle;
     }
 
-    synchronized void close() {
-        closed = true;
-        idle.forEach(Connection::close);
-        idleUrgent.forEach(Connection::close);
+    /** Makes the next attempts use new connections, and try the endpoint's addresses in their original order. */
+    void reconnect(Endpoint endpoint) {
+        addresses.forgetFailures(endpoint);
+        retire(Clock.now());
+    }
+
+    void close() {
+        retire(Clock.NEVER);
+    }
+
+    private synchronized void retire(long until) {
+        retiredUntil = Math.max(retiredUntil, until);
+        for (Deque<Connection> pool : List.of(idle, idleUrgent)) {
+            pool.forEach(Connection::close);
+            pool.clear();
+        }
     }
 
     /** The peer closed an idle connection just as a request was sent, which says nothing about its health. */

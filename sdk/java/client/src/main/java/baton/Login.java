@@ -61,6 +61,11 @@ final class Login {
         }
     }
 
+    /** Returns the token, or "" if a login is due. */
+    String currentToken() {
+        return Objects.requireNonNullElse(token.get(), "");
+    }
+
     private String logIn(long deadline, Sender sender) throws IOException {
         Json credentials = Json.of("name", settings.user).with("password", settings.password);
         Call call = new Call("/v3/auth/authenticate", credentials, deadline);

@@ -20,6 +20,7 @@ import javax.net.ssl.SSLContext;
 /** The validated configuration of a client. Times are in nanoseconds, and optional values are null if unset. */
 final class Settings {
     final List<Endpoint> endpoints;
+    final EndpointOrder endpointOrder;
     final List<Hook> hooks;
     final List<PushMiddleware> pushMiddleware;
     final List<Worker.Middleware> handlerMiddleware;
@@ -43,6 +44,7 @@ final class Settings {
         final List<Worker.Middleware> handlerMiddleware = new ArrayList<>();
         Map<String, String> environment = System.getenv();
         List<String> endpoints;
+        EndpointOrder endpointOrder;
         Path caCert;
         Path cert;
         Path key;
@@ -82,6 +84,7 @@ final class Settings {
         if (endpoints.isEmpty()) {
             throw new InvalidException("invalid endpoints " + addresses + ": at least one host:port is required");
         }
+        endpointOrder = or(given.endpointOrder, () -> env.order("BATON_ENDPOINT_ORDER"), EndpointOrder.RANDOM);
 
         token = or(given.token, () -> env.text(env.find("AUTH_JWT_TOKEN")).filter(t -> given.user == null), null);
         if (token != null && !Login.isValidToken(token)) {

@@ -3,11 +3,15 @@ package baton;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.net.SocketTimeoutException;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Predicate;
@@ -37,8 +41,18 @@ final class Transport {
     private static final int POOL_SIZE = 8;
     /** Time for which calls are sent alone after an older member or a proxy has refused a batch. */
     private static final long UNBATCHED_PERIOD = Clock.millis(60_000);
+    /** Upper bound of the random delay before a broken stream reopens. */
+    private static final long REOPEN_JITTER = Clock.millis(200);
+    /** The client returns to its preferred endpoint after one to three times this long without a failover. */
+    private static final long FAILBACK_DELAY = Clock.millis(15_000);
+
+    private static final String SESSION_STREAM = "/v1/session/watch";
 
     private final Settings settings;
+    private final Threads threads;
+    /** The endpoints in this client's order of preference. */
+    private final List<Endpoint> endpoints;
+
     private final Http http;
     private final Login login;
     private final CallQueue pool;
@@ -54,9 +68,15 @@ final class Transport {
     private final Map<Endpoint, String> lastFailures = new ConcurrentHashMap<>();
     private final Set<Call> running = ConcurrentHashMap.newKeySet();
     private volatile boolean closed;
+    private Future<?> failbackTimer;
 
     Transport(Settings settings, Threads threads) {
         this.settings = settings;
+        this.threads = threads;
+        endpoints = new ArrayList<>(settings.endpoints);
+        if (settings.endpointOrder == EndpointOrder.RANDOM) {
+            Collections.shuffle(endpoints);
+        }
         http = new Http(settings, threads);
         login = new Login(settings);
         pool = new CallQueue(POOL_SIZE, 1, threads::request, this::sendBatch);
@@ -90,7 +110,7 @@ final class Transport {
             Retries retries = new Retries(call);
             while (true) {
                 checkOpen();
-                if (call.path.equals("/v1/session/watch")) {
+                if (call.path.equals(SESSION_STREAM)) {
                     defer(call);
                 }
                 if (Thread.interrupted()) {
@@ -120,7 +140,7 @@ final class Transport {
     }
 
     private Endpoint endpointAt(long position) {
-        return settings.endpoints.get((int) (position % settings.endpoints.size()));
+        return endpoints.get((int) (position % endpoints.size()));
     }
 
     /** Makes one attempt at the current endpoint, after logging in if necessary. */
@@ -231,6 +251,49 @@ final class Transport {
         }
     }
 
+    private synchronized void scheduleFailback() {
+        if (failbackTimer != null) {
+            failbackTimer.cancel(false);
+        }
+        long delay = ThreadLocalRandom.current().nextLong(FAILBACK_DELAY, 3 * FAILBACK_DELAY);
+        failbackTimer = threads.schedule(
+                delay, () -> threads.create("failback", this::failBack).start());
+    }
+
+    /** Returns to the preferred endpoint if it serves. Otherwise a rolling restart would leave its last member idle. */
+    void failBack() {
+        long position = failovers.get();
+        long preferred = position - position % endpoints.size() + endpoints.size();
+        // A linearizable read, which only a member with quorum serves.
+        Json read = Json.of("key", Arguments.utf8("health")).with("count_only", true);
+        Call probe = new Call("/v3/kv/range", read, Clock.after(SHORT));
+        probe.lane = Call.Lane.PROBE;
+        if (!serves(endpoints.get(0), probe) || !failovers.compareAndSet(position, preferred)) {
+            scheduleFailback();
+            return;
+        }
+        http.reconnect(endpoints.get(0));
+        noteServed(probe, endpoints.get(0), preferred);
+        // Other streams stay, so that their views remain current.
+        running.stream()
+                .filter(call -> call.path.equals(SESSION_STREAM))
+                .forEach(call -> call.breakOff(endpointAt(position)));
+    }
+
+    private boolean serves(Endpoint endpoint, Call probe) {
+        running.add(probe);
+        try {
+            checkOpen();
+            http.attempt(probe, endpoint, login.currentToken());
+            return true;
+        } catch (IOException | BatonException e) {
+            // A missing permission or an expired token is reported by a working member.
+            return e instanceof DeniedException;
+        } finally {
+            running.remove(probe);
+        }
+    }
+
     void checkOpen() {
         if (closed) {
             throw new ClosedException("the client is closed");
@@ -272,7 +335,9 @@ final class Transport {
             delay = 0;
             Json response = call.lane == Call.Lane.POOLED ? attemptInTurn(queueOf(call)) : conclude(send(call));
             if (response == null) {
-                call.pause(delay);
+                // The jitter spreads the reconnects of a failed member's clients.
+                boolean wasStreaming = call.messages > messages;
+                call.pause(delay + (wasStreaming ? ThreadLocalRandom.current().nextLong(REOPEN_JITTER) : 0));
             }
             return response;
         }
@@ -387,6 +452,7 @@ final class Transport {
             if (failovers.compareAndSet(position, position + 1)) {
                 Threads.LOG.log(Level.DEBUG, () -> "leaving " + endpoint + ": " + lastFailures.get(endpoint));
                 running.forEach(other -> other.breakOff(endpoint));
+                scheduleFailback();
             }
         }
 

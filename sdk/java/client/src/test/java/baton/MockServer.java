@@ -67,6 +67,7 @@ final class MockServer implements AutoCloseable {
     static Client.Builder clientOf(MockServer... servers) {
         return Client.builder()
                 .environment(Map.of())
+                .endpointOrder(EndpointOrder.LISTED)
                 .endpoints(Stream.of(servers).map(MockServer::address).toArray(String[]::new));
     }
 

@@ -26,6 +26,11 @@ class SettingsTest {
     }
 
     @Test
+    void theEndpointOrderIsCaseInsensitive() {
+        assertEquals(EndpointOrder.LISTED, from("BATON_ENDPOINT_ORDER", "Listed").endpointOrder);
+    }
+
+    @Test
     void theStopMarginIsAtMostHalfOfTheTtl() {
         assertEquals(Clock.millis(5000), from("BATON_STOP_MARGIN", "5s").stopMargin);
         assertThrows(InvalidException.class, () -> from("BATON_STOP_MARGIN", "5001ms"));
@@ -75,6 +80,7 @@ class SettingsTest {
 
     @ParameterizedTest
     @CsvSource({
+        "BATON_ENDPOINT_ORDER, sorted, expected random or listed",
         "BATON_ENDPOINTS, h:abc, the port must be a number",
         "BATON_ENDPOINTS, h:, the port must be a number",
         "BATON_ENDPOINTS, h:70000, the port must be a number",

@@ -10,6 +10,7 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
  * for the client to parse: Spring would reject the duration {@code 1m30s}, and read {@code 10} as milliseconds.
  *
  * @param endpoints All members, as host:port or URLs. The default is 127.0.0.1:2379.
+ * @param endpointOrder Order in which the client tries the endpoints: random or listed. The default is random.
  * @param ttl How long holds outlive a crash of this process, such as 30s or 1m30s. The default is 10s.
  * @param stopMargin Minimum time between the loss signal and the expiry of the session. At most half of the TTL. The
  *     default is a tenth.
@@ -29,6 +30,7 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
 @ConfigurationProperties("baton")
 record BatonProperties(
         List<String> endpoints,
+        String endpointOrder,
         String ttl,
         String stopMargin,
         String label,
@@ -48,6 +50,7 @@ record BatonProperties(
     Map<String, String> variables() {
         Map<String, Object> given = new HashMap<>();
         given.put("ENDPOINTS", endpoints == null ? null : String.join(",", endpoints));
+        given.put("ENDPOINT_ORDER", endpointOrder);
         given.put("TTL", ttl);
         given.put("STOP_MARGIN", stopMargin);
         given.put("LABEL", label);

@@ -66,6 +66,13 @@ class StarterTest {
     }
 
     @Test
+    void theEndpointOrderHasAProperty() {
+        start(Map.of("baton.endpoint-order", "listed"));
+        assertEquals(
+                "listed", context.getBean(BatonProperties.class).variables().get("BATON_ENDPOINT_ORDER"));
+    }
+
+    @Test
     void thePropertiesDoNotPrintCredentials() {
         start(Map.of("baton.user", "a:secret", "baton.password", "secret", "baton.auth-jwt-token", "secret"));
         assertFalse(context.getBean(BatonProperties.class).toString().contains("secret"));
