@@ -37,7 +37,8 @@ func (a *authenticator) current(ctx context.Context, path string, r *route, time
 	if token := a.renewalToken.Load(); token != nil && isRenewal(path) {
 		return token, nil
 	}
-	x := newExchange(ctx, r, laneLong, timeout)
+	req := request{path: "/v3/auth/authenticate", lane: laneLong}
+	x := newExchange(ctx, r, req, timeout)
 	defer x.close()
 	if err := a.loggingIn.acquire(x.ctx); err != nil {
 		return nil, x.explain(err)
@@ -52,7 +53,7 @@ func (a *authenticator) current(ctx context.Context, path string, r *route, time
 		return nil, newError(ErrInvalid, "User and Password must be valid UTF-8")
 	}
 	var response struct{ Token string }
-	if err = x.send(request{path: "/v3/auth/authenticate", lane: laneLong}, payload, ""); err == nil {
+	if err = x.send(req, payload, ""); err == nil {
 		err = x.read(&response)
 	}
 	if err != nil && reasonOf(err) != reasonAuthNotEnabled {

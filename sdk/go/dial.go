@@ -15,6 +15,8 @@ const fallbackDelay = 300 * time.Millisecond
 // dialer connects to one endpoint, and avoids those of its addresses that have failed.
 type dialer struct {
 	timeout time.Duration
+	// compare orders addresses by the client's preference.
+	compare func(a, b string) int
 
 	mu sync.Mutex
 	// failed has the time of the last failure of each current address, or 0.
@@ -40,6 +42,23 @@ func (d *dialer) hasSeveralAddresses() bool {
 	return len(d.failed) > 1
 }
 
+func (d *dialer) hasFailures() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, failed := range d.failed {
+		if failed != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *dialer) latestAddress() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.latest
+}
+
 // resolve returns the addresses that have never failed, and then the others, starting with the oldest failure.
 func (d *dialer) resolve(ctx context.Context, hostPort string) ([]string, error) {
 	host, port, err := net.SplitHostPort(hostPort)
@@ -53,12 +72,19 @@ func (d *dialer) resolve(ctx context.Context, hostPort string) ([]string, error)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	addresses, failed := make([]string, len(ips)), map[string]instant{}
+	// The resolver lists first the address family that this host can reach.
+	familyRank := map[string]int{}
 	for i, ip := range ips {
 		addresses[i] = net.JoinHostPort(ip.String(), port)
 		failed[addresses[i]] = d.failed[addresses[i]]
+		if (ip.IP.To4() == nil) != (ips[0].IP.To4() == nil) {
+			familyRank[addresses[i]] = 1
+		}
 	}
 	d.failed = failed
-	slices.SortStableFunc(addresses, func(a, b string) int { return cmp.Compare(failed[a], failed[b]) })
+	slices.SortStableFunc(addresses, func(a, b string) int {
+		return cmp.Or(cmp.Compare(failed[a], failed[b]), familyRank[a]-familyRank[b], d.compare(a, b))
+	})
 	return addresses, nil
 }
 

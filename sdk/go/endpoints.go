@@ -1,12 +1,16 @@
 package baton
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -54,6 +58,9 @@ type route struct {
 	index  int
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// active also ends at a failback, which moves only the session's stream. Other streams stay, so that views remain current.
+	active context.Context
+	retire context.CancelCauseFunc
 	// unproven ends once the endpoint has served a call in this period, or with the period.
 	unproven context.Context
 	prove    context.CancelFunc
@@ -64,14 +71,18 @@ type route struct {
 
 // endpoints stays on one endpoint until it fails, and then moves to the next.
 type endpoints struct {
-	all []*endpoint
+	tls         *tls.Config
+	dialTimeout time.Duration
+	compare     func(a, b string) int
 
-	mu    sync.Mutex
+	mu sync.Mutex
+	// all is in order of preference. Its length is constant.
+	all   []*endpoint
 	route *route
 }
 
 func newEndpoints(o Options) (*endpoints, error) {
-	e := &endpoints{}
+	e := &endpoints{tls: o.TLS.Clone(), dialTimeout: o.DialTimeout, compare: newPreference(o.EndpointOrder)}
 	for _, text := range o.Endpoints {
 		if text = strings.TrimSpace(text); text == "" {
 			continue
@@ -80,25 +91,39 @@ func newEndpoints(o Options) (*endpoints, error) {
 		if err != nil {
 			return nil, err
 		}
-		member := &endpoint{url: base, dialer: dialer{timeout: o.DialTimeout}}
-		for lane, idle := range [laneCount]int{laneShort: shortCallsMax, laneRenewal: 1, laneLong: 2} {
-			// A custom dialer also disables HTTP/2, under which all calls would share one connection.
-			member.pools[lane] = &http.Transport{
-				DialContext:         member.dialer.dial,
-				TLSClientConfig:     o.TLS.Clone(),
-				TLSHandshakeTimeout: o.DialTimeout,
-				MaxIdleConnsPerHost: idle,
-				IdleConnTimeout:     time.Minute,
-				DisableCompression:  true,
-			}
-		}
-		e.all = append(e.all, member)
+		e.all = append(e.all, e.newEndpoint(base))
 	}
 	if len(e.all) == 0 {
 		return nil, newError(ErrInvalid, "Endpoints %q must contain at least one host:port", o.Endpoints)
 	}
+	slices.SortStableFunc(e.all, func(a, b *endpoint) int { return e.compare(a.url, b.url) })
 	e.moveTo(0)
 	return e, nil
+}
+
+// newPreference returns a comparison of endpoints or addresses, which stays the same for the life of a client.
+func newPreference(order EndpointOrder) func(a, b string) int {
+	if order == OrderListed {
+		return func(string, string) int { return 0 }
+	}
+	seed := maphash.MakeSeed()
+	return func(a, b string) int { return cmp.Compare(maphash.String(seed, a), maphash.String(seed, b)) }
+}
+
+func (e *endpoints) newEndpoint(base string) *endpoint {
+	member := &endpoint{url: base, dialer: dialer{timeout: e.dialTimeout, compare: e.compare}}
+	for lane, idle := range [laneCount]int{laneShort: shortCallsMax, laneRenewal: 1, laneLong: 2} {
+		// A custom dialer also disables HTTP/2, under which all calls would share one connection.
+		member.pools[lane] = &http.Transport{
+			DialContext:         member.dialer.dial,
+			TLSClientConfig:     e.tls.Clone(),
+			TLSHandshakeTimeout: e.dialTimeout,
+			MaxIdleConnsPerHost: idle,
+			IdleConnTimeout:     time.Minute,
+			DisableCompression:  true,
+		}
+	}
+	return member
 }
 
 // parseEndpoint returns the endpoint as scheme://host:port.
@@ -142,8 +167,42 @@ func parseEndpoint(text string, secure bool) (string, error) {
 
 func (e *endpoints) moveTo(index int) {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	e.route = &route{endpoint: e.all[index], index: index, ctx: ctx, cancel: cancel, followsFailover: e.route != nil}
-	e.route.unproven, e.route.prove = context.WithCancel(ctx)
+	e.setRoute(&route{endpoint: e.all[index], index: index, ctx: ctx, cancel: cancel, followsFailover: e.route != nil})
+}
+
+func (e *endpoints) setRoute(r *route) {
+	r.active, r.retire = context.WithCancelCause(r.ctx)
+	r.unproven, r.prove = context.WithCancel(r.active)
+	e.route = r
+}
+
+// freshPreferred returns a copy of the preferred endpoint, without connections or failures.
+func (e *endpoints) freshPreferred() *endpoint { return e.newEndpoint(e.snapshot()[0].url) }
+
+// moveBack moves to a result of freshPreferred, unless a call has already left from. It reports whether it moved.
+func (e *endpoints) moveBack(from *route, to *endpoint) bool {
+	e.mu.Lock()
+	moves, replaced := e.route == from, e.all[0]
+	if moves {
+		e.all[0] = to
+		// The streams that stay behind still end at the next failover.
+		e.setRoute(&route{endpoint: to, ctx: from.ctx, cancel: from.cancel})
+		e.route.prove()
+	}
+	e.mu.Unlock()
+	if moves {
+		from.retire(errFailedOver)
+		// net/http also closes the busy connections once they are idle.
+		from.closeIdle()
+		replaced.closeIdle()
+	}
+	return moves
+}
+
+func (e *endpoints) snapshot() []*endpoint {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clone(e.all)
 }
 
 func (e *endpoints) current() *route {
@@ -154,7 +213,7 @@ func (e *endpoints) current() *route {
 
 // canFailOver reports whether there is more than one endpoint or address.
 func (e *endpoints) canFailOver() bool {
-	return len(e.all) > 1 || e.all[0].dialer.hasSeveralAddresses()
+	return len(e.all) > 1 || e.current().dialer.hasSeveralAddresses()
 }
 
 // awaitServing waits until the current endpoint has served a call and has settled. It reports false if ctx ends, or if the

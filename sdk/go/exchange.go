@@ -37,6 +37,8 @@ type request struct {
 	// persistent exempts the call from Options.Timeout.
 	persistent bool
 	stream     bool
+	// needsLeader makes a member without a leader fail the call at once.
+	needsLeader bool
 	// optional ends the call after a failure, unless an attempt may have taken effect.
 	optional bool
 	// mayBlock keeps the call out of batches, which it could delay.
@@ -78,10 +80,13 @@ type exchange struct {
 	decoder *json.Decoder
 }
 
-// newExchange starts the timeout. A failover also aborts the exchange if it is in the long lane.
-func newExchange(ctx context.Context, r *route, lane lane, timeout time.Duration) *exchange {
+// newExchange starts the timeout. A failover also aborts the exchange if it is in the long lane, and a failback if
+// it is deferred.
+func newExchange(ctx context.Context, r *route, req request, timeout time.Duration) *exchange {
 	unlink := func() {}
-	if lane == laneLong {
+	if req.deferral > 0 {
+		ctx, unlink = alsoUntil(ctx, r.active)
+	} else if req.lane == laneLong {
 		ctx, unlink = alsoUntil(ctx, r.ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -126,7 +131,7 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 	if req.fencingToken != 0 {
 		out.Header.Set("Grpc-Metadata-Baton-Fencing-Token", strconv.FormatInt(req.fencingToken, 10))
 	}
-	if req.stream {
+	if req.needsLeader {
 		out.Header.Set("Grpc-Metadata-Hasleader", "true")
 	}
 	response, err := x.route.pools[req.lane].RoundTrip(out)

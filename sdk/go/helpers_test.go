@@ -48,7 +48,7 @@ func testContext(t *testing.T) context.Context {
 
 func newClient(t *testing.T, options baton.Options) *baton.Client {
 	t.Helper()
-	options.IgnoreEnvironment = true
+	options.IgnoreEnvironment, options.EndpointOrder = true, baton.OrderListed
 	c := must(baton.New(options))(t)
 	t.Cleanup(func() { _ = c.Close() })
 	return c

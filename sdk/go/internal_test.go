@@ -68,6 +68,7 @@ func TestCredentialsFollowBatonctlsRules(t *testing.T) {
 func TestEndpointsAreNormalized(t *testing.T) {
 	for scheme, skipVerify := range map[string]string{"http": "false", "https": "true"} {
 		setEnvironment(t, "BATON_ENDPOINTS= a:1 ,,[::1]:2,http://b:3/,https://c:4,d,https://[::1]/", "BATON_INSECURE_SKIP_TLS_VERIFY="+skipVerify)
+		t.Setenv("BATON_ENDPOINT_ORDER", "Listed")
 		c, err := New(Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -90,6 +91,7 @@ func TestInvalidOptionsNameTheProblem(t *testing.T) {
 		"BATON_ENDPOINTS=unix://h:1":        "the scheme must be http or https",
 		"BATON_ENDPOINTS=http://h:1/v1":     "a path or query is not allowed",
 		"BATON_ENDPOINTS=,":                 "at least one host:port",
+		"BATON_ENDPOINT_ORDER=nearest":      `must be "random" or "listed"`,
 		"BATON_STOP_MARGIN=6s":              "raise the TTL",
 		"BATON_TTL=10":                      `BATON_TTL="10" must be a duration`,
 		"ETCDCTL_DIAL_TIMEOUT=-1s":          "ETCDCTL_DIAL_TIMEOUT is -1s",

@@ -14,12 +14,24 @@ import (
 	"time"
 )
 
+// EndpointOrder is the order in which a client prefers its endpoints, and the addresses of each name.
+type EndpointOrder string
+
+// The endpoint orders.
+const (
+	OrderRandom EndpointOrder = "random" // Spreads the clients over the members.
+	OrderListed EndpointOrder = "listed" // Prefers the first endpoint, such as the nearest member.
+)
+
 // Options configures a [Client]. A field with the zero value is read from the environment variable BATON_X, then
 // BATONCTL_X, then ETCDCTL_X, where X is the name in parentheses.
 type Options struct {
 	// Endpoints lists the cluster's members as host:port or as URLs (ENDPOINTS, separated by commas). An endpoint without
 	// a scheme uses TLS if any TLS option is set, and one without a port uses 2379. Default: 127.0.0.1:2379.
 	Endpoints []string
+	// EndpointOrder selects the preferred endpoint, to which the client also returns after a failover (only
+	// BATON_ENDPOINT_ORDER). Default: [OrderRandom].
+	EndpointOrder EndpointOrder
 	// TTL is how long the holds outlive a process that has crashed (only BATON_TTL). Default: 10 s.
 	TTL time.Duration
 	// StopMargin is the minimum time between the loss signal and the moment when the server can expire the session (only
@@ -85,6 +97,11 @@ func (o Options) LogValue() slog.Value { return slog.StringValue(o.String()) }
 func (o Options) resolve() (Options, error) {
 	if len(o.Endpoints) == 0 {
 		o.Endpoints = strings.Split(cmp.Or(o.sharedValue("ENDPOINTS"), "127.0.0.1:2379"), ",")
+	}
+	order := cmp.Or(string(o.EndpointOrder), o.getenv("BATON_ENDPOINT_ORDER"), string(OrderRandom))
+	o.EndpointOrder = EndpointOrder(strings.ToLower(strings.TrimSpace(order)))
+	if o.EndpointOrder != OrderRandom && o.EndpointOrder != OrderListed {
+		return o, newError(ErrInvalid, "EndpointOrder (BATON_ENDPOINT_ORDER) is %q, but must be %q or %q", order, OrderRandom, OrderListed)
 	}
 	o.Label = cmp.Or(o.Label, o.getenv("BATON_LABEL"))
 	if o.Label == "" {

@@ -5,11 +5,15 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"math/rand/v2"
 	"time"
 )
 
 // keepaliveInterval is the longest time between two messages of a healthy stream.
 const keepaliveInterval = 10 * time.Second
+
+// reopenJitter spreads the reconnects of the clients whose streams break together.
+const reopenJitter = 200 * time.Millisecond
 
 // silenceLimit is the time without a message after which a stream counts as broken.
 func silenceLimit(keepalive time.Duration) time.Duration { return 2*keepalive + time.Second }
@@ -17,7 +21,7 @@ func silenceLimit(keepalive time.Duration) time.Duration { return 2*keepalive + 
 // stream yields the messages of a server stream, and reopens it after a failure. The last item has an error, unless the
 // consumer stops first. Once a message has arrived, the stream outlasts any outage.
 func stream[M any](ctx context.Context, t *transport, req request, keepalive time.Duration) iter.Seq2[M, error] {
-	req.lane, req.stream = laneLong, true
+	req.lane, req.stream, req.needsLeader = laneLong, true, true
 	return func(yield func(M, error) bool) {
 		ctx, cancel := alsoUntil(ctx, t.ctx)
 		defer cancel()
@@ -49,7 +53,7 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 				yield(none, err)
 				return
 			}
-			sleep(ctx, backoff(0))
+			sleep(ctx, backoff(0)+rand.N(reopenJitter))
 		}
 	}
 }

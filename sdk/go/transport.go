@@ -59,7 +59,7 @@ func newTransport(o Options) (*transport, error) {
 // close aborts all calls and closes all connections.
 func (t *transport) close() {
 	t.cancel(closedError())
-	for _, member := range t.endpoints.all {
+	for _, member := range t.endpoints.snapshot() {
 		member.closeIdle()
 	}
 }
@@ -98,7 +98,7 @@ type retrier struct {
 	out     any
 	timer   callTimer
 
-	failures map[*endpoint]error // the last one of each endpoint
+	failures map[int]error // the last one of each endpoint, by index
 	last     error
 	// The numbers of failovers, timeouts, backoffs and rejected tokens so far.
 	failovers, timeouts, backoffs, logins int
@@ -218,7 +218,7 @@ func (t *transport) send(ctx, limit context.Context, req request, payload []byte
 	if err != nil {
 		return delivery{route: route, err: err}
 	}
-	x := newExchange(ctx, route, req.lane, timeout+req.wait)
+	x := newExchange(ctx, route, req, timeout+req.wait)
 	stop := context.AfterFunc(limit, x.cleanup)
 	req.served = t.served.Load()
 	if err = x.send(req, payload, *token); err == nil {
@@ -281,15 +281,16 @@ func (r *retrier) handle(route *route, address string, err error) (pause bool, f
 	}
 	r.failOver(route, address, err)
 	if r.failures == nil {
-		r.failures = map[*endpoint]error{}
+		r.failures = map[int]error{}
 	}
-	r.failures[route.endpoint] = err
+	r.failures[route.index] = err
 	r.failovers++
 	return r.failovers%len(r.endpoints.all) == 0, r.hopeless()
 }
 
 func (t *transport) failOver(route *route, address string, err error) {
 	if t.endpoints.fail(route, address, err) {
+		t.scheduleFailback(t.endpoints.current())
 		t.log.Debug("baton: endpoint failed", "endpoint", route.url, "error", err)
 	}
 }
