@@ -12,6 +12,8 @@ def clean_environment(monkeypatch):
     for variable in os.environ:
         if variable.startswith(("BATON_", "BATONCTL_", "ETCDCTL_")) and variable != "BATON_BATOND":
             monkeypatch.delenv(variable)
+    # Tests with several endpoints or addresses rely on their order.
+    monkeypatch.setenv("BATON_ENDPOINT_ORDER", "listed")
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import socket
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TypedDict
+from typing import Literal, TypedDict
 
 from ..errors import Invalid
 from ..hooks import Hook
@@ -17,6 +17,7 @@ from ..records import PushMiddleware
 from . import wire
 
 _PREFIXES = ("BATON_", "BATONCTL_", "ETCDCTL_")
+_BATON_ONLY = ("endpoint_order", "ttl", "label", "close_timeout", "stop_margin")
 # Applies with any scheme, as in batonctl.
 _DEFAULT_PORT = 2379
 _ENDPOINT = re.compile(r"(?:(https?)://)?(?:\[([0-9A-Fa-f:.]+)\]|([\w.-]+))(?::(\d{1,5}))?/?", re.ASCII)
@@ -28,6 +29,8 @@ _BOOLEANS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false"
 class Options(TypedDict, total=False):
     """Keyword arguments of a client. All but the last two default to the `BATON_*` variable of the same name."""
 
+    endpoint_order: Literal["random", "listed"] | None
+    """`listed` prefers the first endpoint, such as the nearest member. Default: `random`, which spreads the clients."""
     ttl: float | None
     """Seconds for which the holds outlive a crashed client. Default: 10."""
     label: str | None
@@ -71,6 +74,7 @@ class Endpoint:
 @dataclass(frozen=True)
 class Config:
     endpoints: tuple[Endpoint, ...]
+    shuffles: bool
     ttl: float
     label: str
     cacert: str
@@ -114,6 +118,7 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
         raise Invalid(f"invalid push_middleware {middleware!r}: expected a list of plain functions")
     return Config(
         endpoints=_endpoints(endpoints, tls),
+        shuffles=_endpoint_order(options) == "random",
         ttl=ttl,
         label=_text(options, "label"),
         cacert=cacert,
@@ -143,7 +148,7 @@ def default_label() -> str:
 
 def _variable(option: str) -> tuple[str, str]:
     """Returns the name and value of the environment variable that sets an option. The value is empty if none does."""
-    for prefix in _PREFIXES[:1] if option in ("ttl", "label", "close_timeout", "stop_margin") else _PREFIXES:
+    for prefix in _PREFIXES[:1] if option in _BATON_ONLY else _PREFIXES:
         name = prefix + option.upper()
         if os.environ.get(name):
             return name, os.environ[name]
@@ -198,6 +203,11 @@ def _credentials(options: Options) -> tuple[str, str, str]:
     elif user and not password:
         raise Invalid(f"user {user!r} has no password: pass password, or set BATON_PASSWORD")
     return user, password, ""
+
+
+def _endpoint_order(options: Options) -> str:
+    name = _variable("endpoint_order")[0] if options.get("endpoint_order") is None else "endpoint_order"
+    return wire.choice(name, _text(options, "endpoint_order").strip().lower() or "random", ("random", "listed"))
 
 
 def _endpoints(given: str | Sequence[str] | None, tls: bool) -> tuple[Endpoint, ...]:

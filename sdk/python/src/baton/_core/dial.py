@@ -15,7 +15,7 @@ from typing import Any
 
 from ..errors import Invalid
 from .config import Config, Endpoint
-from .timing import now
+from .timing import entropy, now
 
 # One result of `getaddrinfo`.
 Address = tuple[Any, ...]
@@ -41,6 +41,18 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_detach_sockets)
 
 
+def draw_rank(config: Config) -> float:
+    """Returns a sort key for an endpoint or an address. A client prefers lower ranks."""
+    return entropy.random() if config.shuffles else 0
+
+
+class _Protocol(asyncio.StreamReaderProtocol):
+    def eof_received(self) -> bool:
+        """Closes the socket. By default, an idle connection that the server has closed stays half open."""
+        super().eof_received()
+        return False
+
+
 class Dialer:
     """Opens connections."""
 
@@ -50,6 +62,7 @@ class Dialer:
         self._lookups: dict[Endpoint, asyncio.Future[list[Any] | OSError]] = {}
         # When each of an endpoint's current addresses last failed.
         self._failed: dict[Endpoint, dict[Address, float]] = {endpoint: {} for endpoint in config.endpoints}
+        self._ranks: dict[Endpoint, dict[Address, float]] = {}
 
     async def connect(
         self, endpoint: Endpoint, on_address: Callable[[Address], object]
@@ -58,7 +71,10 @@ class Dialer:
         context = self._tls() if endpoint.tls else None
         found = await self._resolve(endpoint)
         failed = self._failed[endpoint] = {each: self._failed[endpoint].get(each, -math.inf) for each in found}
-        *others, last = sorted(failed, key=lambda address: failed[address])
+        known = self._ranks.get(endpoint, {})
+        ranks = self._ranks[endpoint] = {each: known.get(each) or draw_rank(self._config) for each in found}
+        # The resolver lists first the address family that this host can reach.
+        *others, last = sorted(failed, key=lambda each: (failed[each], each[0] != found[0][0], ranks[each]))
         for address in others:
             on_address(address)
             try:
@@ -71,19 +87,24 @@ class Dialer:
     def mark_failed(self, endpoint: Endpoint, address: Address) -> None:
         self._failed[endpoint][address] = now()
 
+    def forget_failures(self, endpoint: Endpoint) -> None:
+        self._failed[endpoint].clear()
+
     async def _open(
         self, address: Address, endpoint: Endpoint, context: ssl.SSLContext | None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        sock = socket.socket(address[0])
+        loop, sock = asyncio.get_running_loop(), socket.socket(address[0])
         keep_from_forks(sock)
         try:
             sock.setblocking(False)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await asyncio.get_running_loop().sock_connect(sock, address[4])
+            await loop.sock_connect(sock, address[4])
         except BaseException:
             sock.close()
             raise
-        return await asyncio.open_connection(sock=sock, ssl=context, server_hostname=endpoint.host if context else None)
+        reader, name = asyncio.StreamReader(), endpoint.host if context else None
+        opened = await loop.create_connection(lambda: _Protocol(reader), sock=sock, ssl=context, server_hostname=name)
+        return reader, asyncio.StreamWriter(*opened, reader, loop)
 
     async def _resolve(self, endpoint: Endpoint) -> list[Any]:
         def look_up(flags: int) -> list[Any] | OSError:

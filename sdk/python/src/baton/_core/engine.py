@@ -307,9 +307,7 @@ class Engine:
             for task in self._tasks:
                 task.cancel()
             await asyncio.wait(self._tasks)
-        # Aborted connections close their sockets in later iterations of the loop.
-        for _ in range(3):
-            await asyncio.sleep(0)
+        await self.transport.wait_closed()
 
 
 class EngineRef:

@@ -19,6 +19,9 @@ T = TypeVar("T")
 # A timer that fires this late means that the event loop was blocked, or waited for the GIL.
 _STALL = 0.05
 
+# Has no state that forked children could share, or that an application's `random.seed` could reset.
+entropy = random.SystemRandom()
+
 
 def now() -> float:
     """Reads a monotonic clock that keeps running while the system is suspended."""
@@ -30,9 +33,9 @@ def now() -> float:
         return time.monotonic()
 
 
-def backoff(failures: int) -> float:
-    """Returns a jittered delay that doubles with each failure, up to 1 s."""
-    return min(0.05 * 2.0 ** min(failures, 5), 1.0) * random.uniform(0.5, 1.0)
+def backoff(failures: int, limit: float = 1.0) -> float:
+    """Returns a jittered delay that doubles with each failure, up to `limit` seconds."""
+    return min(0.05 * 2.0 ** min(failures, 5), limit) * entropy.uniform(0.5, 1.0)
 
 
 class Expired(Exception):

@@ -14,10 +14,10 @@ from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, Unavai
 from . import batch, wire
 from .batch import Batch, Batcher
 from .config import Config, Endpoint
-from .dial import Address, Dialer
+from .dial import Address, Dialer, draw_rank
 from .http import Connection
 from .log import log
-from .timing import Expired, Interrupted, Signal, Slots, backoff, now, race, wait_any, wait_for_io
+from .timing import Expired, Interrupted, Signal, Slots, backoff, entropy, now, race, wait_any, wait_for_io
 from .wire import Json
 
 ATTEMPT_TIMEOUT = 1.5
@@ -29,6 +29,11 @@ _CONGESTION_FACTOR = 20
 _CONGESTION_DELAY_MAX = 5.0
 # Time for which calls are sent alone after an older member or a proxy has refused a batch.
 _UNBATCHED_PERIOD = 60.0
+# Upper bound of the random delay before a broken stream reopens.
+_REOPEN_JITTER = 0.2
+# A client returns to its preferred endpoint after one to three times this long without a failover.
+_FAILBACK_DELAY = 15.0
+_REQUIRE_LEADER = {"Grpc-Metadata-Hasleader": "true"}
 _LOGIN = "/v3/auth/authenticate"
 # The server accepts the expired token of a live session on these paths, so they do not wait for a login.
 _RENEWALS = ("/v1/session/renew", "/v1/shards/sync")
@@ -170,7 +175,7 @@ class _Reopen(Exception):
 
 
 class Transport:
-    """Sends requests to one endpoint until it fails, then to the next."""
+    """Sends requests to one endpoint until it fails, then to the next, and later returns to the first."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
@@ -178,7 +183,11 @@ class Transport:
         self._short, self._long, self._urgent = Pool(_POOL_SIZE), Pool(math.inf), Pool(math.inf)
         self._batchers = {path: Batcher() for path in batch.PATHS}
         self._unbatched_until = -math.inf
+        self._endpoints = sorted(config.endpoints, key=lambda _: draw_rank(config))
         self._index = 0
+        self._failback: asyncio.Future[None] | None = None
+        # Fires at the next failback.
+        self._moved = Signal()
         # Fires when the client leaves the current endpoint.
         self._left = Signal()
         # Set while the current endpoint has served a call since the last failover.
@@ -203,6 +212,13 @@ class Transport:
     def close(self) -> None:
         self._closed._set()
         self._drop_idle()
+
+    async def wait_closed(self) -> None:
+        if self._failback:
+            await wait_any(math.inf, self._failback)
+        # Aborted connections close their sockets in later turns of the loop.
+        for _ in range(3):
+            await asyncio.sleep(0)
 
     def is_serving(self) -> bool:
         """Returns whether a member has just responded to a short call."""
@@ -240,7 +256,7 @@ class Transport:
         """Runs in the caller's task, so each wait must end at the signals in `stops`."""
         stops = (self._closed, *request.until)
         request.due = now() + self._config.command_timeout if request.deadline is None else request.deadline
-        endpoints = self._config.endpoints
+        endpoints = self._endpoints
         tried: set[Endpoint] = set()
         hopeless: set[Endpoint] = set()
         rounds, reason = 0, ""
@@ -262,6 +278,7 @@ class Transport:
                     request.on_break(str(broken))
                 request.due, request.timeouts = math.inf, 0
                 rounds = rounds + 1 if now() - request.began < 1 else 0
+                await wait_any(now() + entropy.uniform(0, _REOPEN_JITTER), *stops)
             except Interrupted:
                 continue
             except Expired:
@@ -307,7 +324,7 @@ class Transport:
                 request.on_retry()
             if endpoints[self._index] in tried:
                 tried.clear()
-                await wait_any(min(request.due, now() + min(backoff(rounds), request.attempt_timeout / 2)), *stops)
+                await wait_any(min(request.due, now() + backoff(rounds, min(request.attempt_timeout / 2, 1))), *stops)
                 rounds += 1
             else:
                 tried.add(endpoint)
@@ -344,7 +361,7 @@ class Transport:
             raise Interrupted
         try:
             pool.dequeue(request)
-            if left.is_set():
+            if left is not self._left:
                 raise Interrupted
             return await self._attempt(request, token, pool, endpoint, left)
         finally:
@@ -377,7 +394,7 @@ class Transport:
         request.on_send = lambda: full.encode(request)
         for call in full.calls:
             self._short.dequeue(call)
-        if left.is_set() or now() < self._unbatched_until:
+        if left is not self._left or now() < self._unbatched_until:
             raise Interrupted
         try:
             return await self._attempt(request, token, self._short, endpoint, left)
@@ -392,7 +409,10 @@ class Transport:
             raise Interrupted from None
 
     async def _attempt(self, request: Request, token: str, pool: Pool, endpoint: Endpoint, left: Signal) -> Json:
-        deadline, stops = request.due, (self._closed, *request.until)
+        deadline, stops, moved = request.due, (self._closed, *request.until), self._moved
+        # A failback moves only the session's stream. Other streams stay, so that their views remain current.
+        if request.deferral:
+            stops += (moved,)
         # Timeouts start short to get past a silent member, and grow so that a slow cluster still succeeds.
         growth = 2 ** min(max(request.timeouts - 1, 0), 4)
         breakers = (*stops, left) if pool is self._long else stops
@@ -418,7 +438,7 @@ class Transport:
                 if not reused or connection.status:
                     raise
             finally:
-                if request.on_message or self._closed.is_set():
+                if request.on_message or self._closed.is_set() or moved.is_set():
                     connection.close()
                 else:
                     pool.put(endpoint, connection)
@@ -463,6 +483,41 @@ class Transport:
             self._proven._clear()
             self._drop_idle()
             left._set()
+            if not self._failback or self._failback.done():
+                self._failback = asyncio.ensure_future(self._fail_back())
+
+    async def _fail_back(self) -> None:
+        """Returns to the preferred endpoint once it serves, or a rolling restart would leave its last member idle."""
+        preferred = self._endpoints[0]
+        while not self._closed.is_set():
+            left = self._left
+            if await wait_any(now() + _FAILBACK_DELAY * entropy.uniform(1, 3), left, self._closed):
+                continue
+            if await self._probe(preferred) and left is self._left:
+                self._failures.pop(preferred, None)
+                self._moved._set()
+                self._index, self._left, self._moved = 0, Signal(), Signal()
+                # The next failover also breaks off the calls that stay behind.
+                self._left._subscribe(left._set)
+                self._drop_idle()
+                return
+
+    async def _probe(self, endpoint: Endpoint) -> bool:
+        """Returns whether an endpoint serves a linearizable read on a new connection."""
+        body = {"key": wire.encode("key", "health"), "count_only": True}
+        request, pool = Request("/v3/kv/range", body, _REQUIRE_LEADER, encoded=json.dumps(body).encode()), Pool(1)
+        self._dialer.forget_failures(endpoint)
+        try:
+            await self._attempt(request, self._token or "", pool, endpoint, self._left)
+        except (OSError, Expired, Interrupted, Invalid, _Refused) as error:
+            # A refusal such as a missing permission comes from a working member.
+            if not isinstance(error, _Refused) or error.reason in _RETRYABLE:
+                if request.address:
+                    self._dialer.mark_failed(endpoint, request.address)
+                return False
+        finally:
+            pool.clear()
+        return True
 
     def _drop_idle(self) -> None:
         for pool in (self._short, self._long, self._urgent):
@@ -506,7 +561,7 @@ async def _exchange(connection: Connection, request: Request, token: str, served
     native = request.path.startswith("/v1/")
     headers = {**request.headers, **({"Authorization": token} if token else {})}
     if request.on_message:
-        headers["Grpc-Metadata-Hasleader"] = "true"
+        headers.update(_REQUIRE_LEADER)
     await connection.post(request.path + ("?fieldValidation=Strict" if native else ""), headers, request.encoded)
     request.status = connection.status
     if connection.status == 200:

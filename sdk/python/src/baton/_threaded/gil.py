@@ -82,9 +82,7 @@ class Standby:
                     await _renew(transport, session)
         finally:
             transport.close()
-            # Aborted connections close their sockets in later turns.
-            for _ in range(3):
-                await asyncio.sleep(0)
+            await transport.wait_closed()
 
 
 async def _renew(transport: Transport, session: Session) -> None:
