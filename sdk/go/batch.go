@@ -14,6 +14,10 @@ import (
 const (
 	// batchCallsMax is below the server's limit, so that the client prepares one batch while the server commits another.
 	batchCallsMax = 64
+	// Batches shrink toward batchCallsMin while they take longer than slowBatch. Otherwise the client's own load would make its
+	// attempts at a slow member time out.
+	batchCallsMin = 8
+	slowBatch     = firstAttemptTimeout / 3
 	// batchedBytesMax is the size of the largest call in a batch. It keeps a batch below nginx's default limit of 1 MiB.
 	batchedBytesMax = 12 << 10
 	// gatherThreshold is the number of requests in flight for a path at which further calls gather.
@@ -44,6 +48,8 @@ type batcher struct {
 
 	mu       sync.Mutex
 	inFlight int
+	// size is the current limit on the calls of a batch.
+	size int
 	// queue has the calls that wait for a batch. While it is not empty, one goroutine is about to take from it.
 	queue []*batchedCall
 	// due ends the gathering of the queued calls.
@@ -104,7 +110,7 @@ func (b *batcher) enqueue(r *retrier, timeout time.Duration) *batchedCall {
 	}
 	c := &batchedCall{id: r.req.id, payload: r.payload, timeout: timeout, timer: &r.timer, done: make(chan struct{})}
 	c.timer.enterQueue()
-	if b.queue = append(b.queue, c); len(b.queue) >= batchCallsMax || b.inFlight < gatherThreshold {
+	if b.queue = append(b.queue, c); len(b.queue) >= b.size || b.inFlight < gatherThreshold {
 		notify(b.due)
 	}
 	return c
@@ -137,11 +143,23 @@ func (b *batcher) flush() {
 			c.delivery.unbatched, c.delivery.err = true, errNoBatchResult
 		}
 	} else if len(calls) > 0 {
+		began := time.Now()
 		calls = b.send(calls)
+		b.resize(time.Since(began))
 	}
 	b.endRequest()
 	for _, c := range calls {
 		close(c.done)
+	}
+}
+
+func (b *batcher) resize(took time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if took > slowBatch {
+		b.size = max(b.size*3/4, batchCallsMin)
+	} else {
+		b.size = min(b.size+1, batchCallsMax)
 	}
 }
 
@@ -150,7 +168,7 @@ func (b *batcher) take() (calls []*batchedCall) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.inFlight++
-	for len(b.queue) > 0 && len(calls) < batchCallsMax {
+	for len(b.queue) > 0 && len(calls) < b.size {
 		if c := b.queue[0]; !c.decided.Load() {
 			c.timer.leaveQueue()
 			calls = append(calls, c)

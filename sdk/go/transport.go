@@ -50,7 +50,7 @@ func newTransport(o Options) (*transport, error) {
 		batchers:   map[string]*batcher{},
 	}
 	for _, path := range batchedPaths {
-		t.batchers[path] = &batcher{t: t, path: path}
+		t.batchers[path] = &batcher{t: t, path: path, size: batchCallsMax}
 	}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	return t, nil
