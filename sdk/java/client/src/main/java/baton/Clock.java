@@ -19,6 +19,10 @@ final class Clock {
 
     private static final long UPTIME_ORIGIN = uptime();
     private static final AtomicLong SUSPENDED = new AtomicLong();
+    /** The resolution of /proc/uptime. */
+    private static final long TICK_MILLIS = 10;
+    /** The value of {@link #ticks} before the last reading of the uptime. */
+    private static volatile long lastTicks;
 
     private Clock() {}
 
@@ -29,12 +33,22 @@ final class Clock {
 
     /** Returns the time, including all system suspends. On Linux, nanoTime stops in suspend but the uptime does not. */
     static long nowWithSuspend() {
-        long uptime = UPTIME_ORIGIN < 0 ? -1 : uptime();
+        long ticks = ticks();
+        long uptime = UPTIME_ORIGIN < 0 || ticks == lastTicks ? -1 : uptime();
         if (uptime >= 0) {
             long suspended = uptime - UPTIME_ORIGIN - (System.nanoTime() - ORIGIN) - UPTIME_ERROR;
             SUSPENDED.accumulateAndGet(suspended, Math::max);
+            lastTicks = ticks;
         }
         return now();
+    }
+
+    /**
+     * Returns a number that changes when the uptime, which is expensive to read, may have changed. A suspend advances
+     * the wall clock, and nanoTime covers a wall clock that is frozen.
+     */
+    private static long ticks() {
+        return System.currentTimeMillis() / TICK_MILLIS + System.nanoTime() / millis(TICK_MILLIS);
     }
 
     /** Returns the deadline {@code nanos} from now. */

@@ -130,7 +130,14 @@ final class Connection {
 
     /** Returns the rest of the body. */
     String readBody() throws IOException {
-        return readUntil(-1);
+        if (chunked || remaining < 0 || remaining > MAX_MESSAGE_BYTES) {
+            return readUntil(-1);
+        }
+        byte[] body = in.readNBytes((int) remaining);
+        remaining -= body.length;
+        // Completes the response, or throws if the body is truncated.
+        bodyByte();
+        return new String(body, StandardCharsets.UTF_8);
     }
 
     /** Returns the next line of the body that is not blank. */
