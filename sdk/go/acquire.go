@@ -117,8 +117,12 @@ func (a *acquisition) begin(ctx, scope context.Context, bare bool) (*Hold, error
 func (a *acquisition) admit(ctx, scope context.Context, bare bool) (*Hold, error) {
 	c, goroutine := a.c, goroutineID()
 	a.enclosing = enclosureOf(ctx)
-	waiting, unbind := a.enclosing.bound(ctx)
-	defer unbind()
+	waiting := ctx
+	if len(a.enclosing) > 0 {
+		var unbind context.CancelFunc
+		waiting, unbind = a.enclosing.bound(ctx)
+		defer unbind()
+	}
 	// A shutdown serves only the acquisitions that running work may need.
 	if !c.activities.has(goroutine) && !slices.ContainsFunc(a.enclosing, func(o *ownership) bool { return o.s.t == c.t }) {
 		var cancel context.CancelFunc

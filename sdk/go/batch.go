@@ -224,9 +224,16 @@ func (b *batcher) send(calls []*batchedCall) []*batchedCall {
 
 // encodeBatch returns the body of a batch. The IDs come from newRequestID, and need no escaping.
 func encodeBatch(calls []*batchedCall) []byte {
-	parts := make([][]byte, len(calls))
-	for i, c := range calls {
-		parts[i] = slices.Concat([]byte(`{"request_id":"`), []byte(c.id), []byte(`","request":`), c.payload, []byte("}"))
+	const framing = len(`{"request_id":"","request":},`)
+	size := framing
+	for _, c := range calls {
+		size += framing + len(c.id) + len(c.payload)
 	}
-	return slices.Concat([]byte(`{"calls":[`), bytes.Join(parts, []byte(",")), []byte("]}"))
+	body := append(make([]byte, 0, size), `{"calls":[`...)
+	for _, c := range calls {
+		body = append(append(body, `{"request_id":"`...), c.id...)
+		body = append(append(body, `","request":`...), c.payload...)
+		body = append(body, "},"...)
+	}
+	return append(bytes.TrimSuffix(body, []byte(",")), "]}"...)
 }

@@ -15,9 +15,9 @@ type callTimer struct {
 
 	mu       sync.Mutex
 	timer    *time.Timer
-	deadline instant
-	// queued is when the call began to wait for its turn, or 0.
-	queued instant
+	deadline time.Duration
+	// queued is the uptime at which the call began to wait for its turn, or 0.
+	queued time.Duration
 }
 
 // start returns a child of ctx that ends at the timeout. The caller must call stop.
@@ -25,11 +25,11 @@ func (c *callTimer) start(ctx context.Context, timeout time.Duration) (_ context
 	ctx, cancel := context.WithCancel(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.deadline = now().add(timeout)
+	c.deadline = uptime() + timeout
 	c.timer = time.AfterFunc(timeout, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if left := c.deadlineLocked().remaining(); left > 0 && ctx.Err() == nil {
+		if left := c.deadlineLocked() - uptime(); left > 0 && ctx.Err() == nil {
 			c.timer.Reset(left)
 		} else {
 			cancel()
@@ -41,17 +41,17 @@ func (c *callTimer) start(ctx context.Context, timeout time.Duration) (_ context
 	}
 }
 
-func (c *callTimer) deadlineLocked() instant {
+func (c *callTimer) deadlineLocked() time.Duration {
 	if c.queued == 0 {
 		return c.deadline
 	}
-	return c.deadline + max(instant(c.responded.Load())-c.queued, 0)
+	return c.deadline + max(time.Duration(c.responded.Load())-c.queued, 0)
 }
 
 func (c *callTimer) enterQueue() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.queued = now()
+	c.queued = uptime()
 }
 
 func (c *callTimer) leaveQueue() {

@@ -72,8 +72,8 @@ func (s *session) newClaim(ctx context.Context, id claimID, terms claimTerms) *c
 }
 
 func (c *claim) forget() {
-	c.s.lock()
-	defer c.s.unlock()
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
 	delete(c.s.claims, c.id)
 	c.s.leaveLocked()
 }
@@ -150,8 +150,8 @@ func (c *claim) amend(change func() error) error {
 
 // hasEffects reports whether the acknowledgement does more than end the job.
 func (c *claim) hasEffects() bool {
-	c.s.lock()
-	defer c.s.unlock()
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
 	return c.output != nil || len(c.results)+len(c.followUps.jobs) > 0
 }
 

@@ -13,6 +13,11 @@ func (i instant) add(d time.Duration) instant { return i + instant(d) }
 
 func (i instant) remaining() time.Duration { return time.Duration(i - now()) }
 
+var clockOrigin = time.Now()
+
+// uptime reads Go's monotonic clock. It needs no system call, but is unsafe for the deadline of a session; see [now].
+func uptime() time.Duration { return time.Since(clockOrigin) }
+
 // sleep waits for d. It reports false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {

@@ -160,6 +160,9 @@ func (x *exchange) read(out any) error {
 }
 
 func decodeResponse(body []byte, out any) error {
+	if string(body) == "{}" {
+		return nil
+	}
 	if out == nil {
 		out = &struct{}{}
 	}

@@ -175,9 +175,9 @@ func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) err
 func (h *Hold) release(timeout time.Duration) error {
 	loss := h.finish(lostError(LossReleased, "the hold has been released"))
 	defer h.forget()
-	h.s.lock()
+	h.s.mu.Lock()
 	surrendered := h.surrendered
-	h.s.unlock()
+	h.s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var response struct{ Lost *wireLoss }
@@ -212,8 +212,8 @@ func (h *Hold) forget() {
 	if h.endActivity != nil {
 		defer h.endActivity()
 	}
-	h.s.lock()
-	defer h.s.unlock()
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
 	delete(h.s.holds, h.id)
 	h.s.leaveLocked()
 }

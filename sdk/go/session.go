@@ -99,6 +99,7 @@ func (s *session) extendLocked(sent instant, safe time.Duration) {
 }
 
 // lock locks the session and ends it if its deadline has passed. All state is therefore as current as the clock.
+// Reading the clock is a system call, so hot paths that do not depend on the deadline lock mu directly.
 func (s *session) lock() {
 	s.mu.Lock()
 	if s.deadline.remaining() <= 0 && s.ctx.Err() == nil {

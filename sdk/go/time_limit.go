@@ -82,7 +82,7 @@ func (c *claim) timeOutLocked() {
 
 // overdueError returns the loss of an attempt that has exceeded its time limit, or nil.
 func (c *claim) overdueError() *Error {
-	c.s.lock()
-	defer c.s.unlock()
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
 	return c.overdue
 }

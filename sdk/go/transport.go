@@ -29,7 +29,7 @@ type transport struct {
 	shortCalls semaphore
 	served     atomic.Bool         // see request.served
 	renewals   atomic.Int32        // calls in progress in laneRenewal
-	responded  atomic.Int64        // the instant of the latest final response in laneShort
+	responded  atomic.Int64        // the uptime at the latest final response in laneShort
 	batchers   map[string]*batcher // by path
 
 	ctx    context.Context // ends when the transport is closed
@@ -144,7 +144,7 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 			continue
 		}
 		if req.lane == laneShort && (err == nil || !isRetriable(err)) {
-			t.responded.Store(int64(now()))
+			t.responded.Store(int64(uptime()))
 		}
 		if err == nil {
 			t.endpoints.succeed(d.route, d.x.connecting)
