@@ -7,7 +7,7 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from .timing import Interrupted, Slots
+from .timing import Interrupted, Signal, Slots
 from .wire import Json
 
 if TYPE_CHECKING:
@@ -48,6 +48,8 @@ class Batch:
         self.calls: dict[Request, int | None] = {first: None}
         # Set when the batch gets its turn.
         self.request: Request | None = None
+        # Wakes the callers more cheaply than a callback of the task for each.
+        self.ended = Signal()
 
     def is_open(self) -> bool:
         return self.request is None and 0 < len(self.calls) < _CALLS_MAX and not self.task.done()
@@ -88,6 +90,7 @@ class Batcher:
             batch.task = asyncio.ensure_future(self._run(batch, send))
             # The callers may be cancelled just as the task fails.
             batch.task.add_done_callback(lambda task: task.cancelled() or task.exception())
+            batch.task.add_done_callback(lambda _: batch.ended._set())
         return batch
 
     async def _run(self, batch: Batch, send: Callable[[Batch], Awaitable[Json]]) -> Json:

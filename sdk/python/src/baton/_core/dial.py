@@ -20,6 +20,8 @@ from .timing import entropy, now
 # One result of `getaddrinfo`.
 Address = tuple[Any, ...]
 
+_BUFFER_SIZE = 32 << 10
+
 _sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 
@@ -46,7 +48,19 @@ def draw_rank(config: Config) -> float:
     return entropy.random() if config.shuffles else 0
 
 
-class _Protocol(asyncio.StreamReaderProtocol):
+class _Protocol(asyncio.StreamReaderProtocol, asyncio.BufferedProtocol):
+    """Reuses one buffer. By default, asyncio allocates 256 KiB for each read."""
+
+    def __init__(self, reader: asyncio.StreamReader) -> None:
+        super().__init__(reader)
+        self._received = memoryview(bytearray(_BUFFER_SIZE))
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._received
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.data_received(bytes(self._received[:nbytes]))
+
     def eof_received(self) -> bool:
         """Closes the socket. By default, an idle connection that the server has closed stays half open."""
         super().eof_received()

@@ -92,8 +92,9 @@ class Signal:
 
 async def wait_any(deadline: float, *events: Signal | asyncio.Future[Any]) -> bool:
     """Waits for a signal to fire or a future to finish. Returns False at the deadline. Cancels nothing."""
-    if any(event.is_set() if isinstance(event, Signal) else event.done() for event in events):
-        return True
+    for event in events:
+        if event._is_set if isinstance(event, Signal) else event.done():
+            return True
     loop = asyncio.get_running_loop()
     woken: asyncio.Future[bool] = loop.create_future()
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import functools
+import itertools
 import json
 import math
 import os
 import ssl
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -34,6 +37,7 @@ _REOPEN_JITTER = 0.2
 # A client returns to its preferred endpoint after one to three times this long without a failover.
 _FAILBACK_DELAY = 15.0
 _REQUIRE_LEADER = {"Grpc-Metadata-Hasleader": "true"}
+_ENCODER = json.JSONEncoder(allow_nan=False, separators=(",", ":"))
 _LOGIN = "/v3/auth/authenticate"
 # The server accepts the expired token of a live session on these paths, so they do not wait for a login.
 _RENEWALS = ("/v1/session/renew", "/v1/shards/sync")
@@ -49,10 +53,18 @@ _REASON_OF_CODE = {
     16: "UNAUTHENTICATED",
 }
 
+_sequence = itertools.count()
+
+
+@functools.lru_cache(maxsize=1)
+def _id_prefix(pid: int, millisecond: int) -> str:
+    """Cached, because `urandom` releases the GIL. A forked child or a restored VM snapshot has other arguments."""
+    return os.urandom(16).hex()
+
 
 def request_id() -> dict[str, str]:
     """Returns the header that makes the retries of a write idempotent."""
-    return {batch.REQUEST_ID: os.urandom(16).hex()}
+    return {batch.REQUEST_ID: f"{_id_prefix(os.getpid(), time.time_ns() // 1_000_000)}{next(_sequence):x}"}
 
 
 def max_silence(keepalive: float = KEEPALIVE) -> float:
@@ -236,7 +248,7 @@ class Transport:
         if self._closed.is_set():
             raise Closed("the client is closed")
         try:
-            request.encoded = json.dumps(request.body, allow_nan=False).encode() + request.trailer
+            request.encoded = _ENCODER.encode(request.body).encode() + request.trailer
         except (TypeError, ValueError) as error:
             raise Invalid(f"invalid argument for {request.path}: {error}") from None
         pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
@@ -371,7 +383,7 @@ class Transport:
         """Returns one call's result. If the call ends first, the batch goes on for its other calls."""
         task = joined.task
         try:
-            while not await wait_for_io(request.due, task, self._closed, *request.until):
+            while not await wait_for_io(request.due, joined.ended, self._closed, *request.until):
                 if now() >= self._short.postpone(request):
                     raise Expired
         finally:

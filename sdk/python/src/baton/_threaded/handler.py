@@ -87,28 +87,28 @@ class HandlerThreads(Threads):
         self._has_abandoned = False
 
     async def dispatch(self, inner: aio.Job) -> None:
-        loop, standby = asyncio.get_running_loop(), self._run.loop.standby
-        outcome: asyncio.Future[Exception | None] = loop.create_future()
+        loop, ended = self._run.loop, timing.Signal()
+        raised: Exception | None = None
         context = contextvars.copy_context()
         job = Job(self._run, inner)
 
         def work() -> None:
+            nonlocal raised
             raised = context.run(call_handler, self._handler, job)
-            standby.jobs.discard(job)
-            with contextlib.suppress(RuntimeError):  # An abandoned handler can outlive the loop.
-                loop.call_soon_threadsafe(outcome.set_result, raised)
+            loop.standby.jobs.discard(job)
+            loop.post(ended._set)
 
         # Starting a thread takes the GIL several times, so a batch gets its threads before any handler competes for it.
         self._reserve()
         if not green.is_patched():
-            standby.add(job, self._engine())
-        loop.call_soon(self._queue.put, work)
+            loop.standby.add(job, self._engine())
+        asyncio.get_running_loop().call_soon(self._queue.put, work)
         inner._abandoned._subscribe(lambda: setattr(self, "_has_abandoned", True))
         # A thread cannot be cancelled.
-        while not outcome.done() and not inner._abandoned.is_set():
+        while not ended.is_set() and not inner._abandoned.is_set():
             with contextlib.suppress(asyncio.CancelledError):
-                await timing.wait_any(math.inf, outcome, inner._abandoned)
-        if outcome.done() and (raised := outcome.result()):
+                await timing.wait_any(math.inf, ended, inner._abandoned)
+        if ended.is_set() and raised:
             raise raised
 
     def join(self) -> None:

@@ -13,7 +13,9 @@ import queue
 import sys
 import threading
 import weakref
+from collections import deque
 from collections.abc import Awaitable, Callable
+from contextvars import Context, copy_context
 from typing import Generic, TypeVar
 
 from .._core import timing, wire
@@ -22,6 +24,7 @@ from ..errors import Closed
 from . import gil, green
 
 T = TypeVar("T")
+Callback = Callable[[], object]
 
 
 class Signal:
@@ -57,9 +60,11 @@ class Threads:
         self._name = name
         self.limit = limit
         self._threads: list[threading.Thread] = []
+        self._queue: queue.Queue[Callback | None] | queue.SimpleQueue[Callback | None]
         # eventlet does not patch SimpleQueue.
-        self._queue: queue.Queue[Callable[[], object] | None] = queue.Queue()
-        self._idle = threading.Semaphore(0)
+        self._queue = queue.Queue() if green.is_patched() else queue.SimpleQueue()
+        # One item for each idle thread. Only the event loop removes items.
+        self._idle: list[None] = []
 
     def submit(self, work: Callable[[], object]) -> None:
         """Queues a call. Must run on the event loop."""
@@ -68,7 +73,9 @@ class Threads:
 
     def _reserve(self) -> None:
         """Sets a thread aside for one call."""
-        if not self._idle.acquire(blocking=False) and len(self._threads) < self.limit:
+        if self._idle:
+            self._idle.pop()
+        elif len(self._threads) < self.limit:
             thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
             thread.start()
             self._threads.append(thread)
@@ -93,7 +100,7 @@ class Threads:
             except BaseException:
                 log.exception("a callback failed")
             del work
-            self._idle.release()
+            self._idle.append(None)
 
 
 class _Call(Generic[T]):
@@ -140,6 +147,9 @@ class _Loop:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._calls: set[asyncio.Task[None]] = set()
+        self._posted: deque[tuple[Context, Callback]] = deque()
+        # How often `_drain` has begun, and that count at the latest wake-up. If they are equal, a drain is pending.
+        self._drains, self._woken_at = 0, -1
         self._stop = timing.Signal()
         self._local = threading.local()
 
@@ -167,8 +177,24 @@ class _Loop:
                 # An interrupt here can cause a second start. Only the first thread to run serves the loop.
                 threading.Thread(target=self._serve, args=(self._loop,), name="baton", daemon=True).start()
                 self._started = True
-            self._loop.call_soon_threadsafe(callback)
-            return True
+            self._posted.append((copy_context(), callback))
+            loop = self._loop
+        # A wake-up is a system call, which releases the GIL, so concurrent callers share one.
+        if (drains := self._drains) != self._woken_at:
+            with contextlib.suppress(RuntimeError):  # Another drain has run the callback, and the loop has been closed.
+                loop.call_soon_threadsafe(self._drain)
+            self._woken_at = drains
+        return True
+
+    def _drain(self) -> None:
+        self._drains += 1
+        try:
+            for _ in range(len(self._posted)):
+                context, callback = self._posted.popleft()
+                context.run(callback)
+        except BaseException:
+            asyncio.get_running_loop().call_soon(self._drain)
+            raise
 
     def begin(self, call: _Call[T]) -> None:
         def finish(task: asyncio.Task[None]) -> None:

@@ -148,6 +148,7 @@ class Worker:
             if self._stop_on_signals:
                 self._subscribe_to_signals(asyncio.get_running_loop().call_soon_threadsafe)
             self._started = True
+            self._label = engine.config.label or default_label()
             may_abandon = self._pool or self._stop_on_signals
             engine.workers[self] = self._grace + _GIVE_UP_TIMEOUT * (2 if may_abandon else 1)
             self._enclosure = current_enclosure()
@@ -265,8 +266,7 @@ class Worker:
                     continue
                 session = await engine.session(now() + engine.config.command_timeout, self._stopping)
                 attempts = await self._poll(session)
-                is_delayed = engine.pacer.is_congested() or any(attempt.isolated for attempt in attempts)
-                if is_delayed or self._weights or self._stopping.is_set():
+                if self._weights or self._stopping.is_set() or any(attempt.isolated for attempt in attempts):
                     self._outbox.close()
                 else:
                     self._outbox.is_open = True
@@ -313,7 +313,7 @@ class Worker:
             "most": most,
             "wait_ms": _POLL_WAIT * 1000 if most and not self._weights and not self._outbox.is_open else 0,
             "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
-            "value": engine.config.label or default_label(),
+            "value": self._label,
         }
         if terms and terms.has_job_options:
             time_limit = min(wire.millis("time_limit", self._time_limit or 0), _UINT32_MAX)
