@@ -24,9 +24,14 @@ LOOPBACK = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.r
 @dataclass
 class Server:
     url: str  # For a cluster, the leader's.
-    pids: list[int]
+    processes: list[subprocess.Popen[str]]
     token: str = ""
     variables: dict[str, str] = field(default_factory=dict)  # The environment that an SDK needs to connect.
+
+    def shut_down(self) -> None:
+        for process in self.processes:
+            process.terminate()
+            process.wait(60)
 
 
 def post(url: str, body: object, token: str = "") -> Any:
@@ -111,7 +116,7 @@ def start_cluster(stack: ExitStack, program: str, size: int = 3, secure: bool = 
             continue
         for url, member in statuses.items():
             if all(other.get("leader") == member["header"]["member_id"] for other in statuses.values()):
-                server = Server(url, [process.pid for process in members])
+                server = Server(url, members)
                 if secure:
                     server.token = enable_authentication(url)
                     server.variables = {"BATON_CACERT": tls["peer-trusted-ca-file"], "BATON_USER": f"{USER}:{PASSWORD}"}
@@ -139,5 +144,5 @@ def start_redis(stack: ExitStack, program: str) -> Server:
         time.sleep(0.1)
         with suppress(OSError):
             redis_integer(url, "0")
-            return Server(url, [process.pid])
+            return Server(url, [process])
     raise BenchmarkError(f"{program} did not start. The server log ends with:\n{log.read_text()[-2000:]}")

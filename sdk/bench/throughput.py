@@ -84,8 +84,8 @@ class Round(NamedTuple):
     server_microseconds: float
 
 
-def cpu_seconds(pids: Iterable[int]) -> float:
-    stats = (Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids)
+def cpu_seconds(processes: Iterable[subprocess.Popen[str]]) -> float:
+    stats = (Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split() for process in processes)
     return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
 
@@ -142,7 +142,7 @@ class Contender:
         raise BenchmarkError(f"{self.label}: no {operation} completed in 20 s")
 
     def sample(self, operation: str) -> tuple[float, ...]:
-        return self.completed(operation), time.monotonic(), cpu_seconds([self.client.pid]), cpu_seconds(self.server.pids)
+        return self.completed(operation), time.monotonic(), cpu_seconds([self.client]), cpu_seconds(self.server.processes)
 
     def run(self, workload: Workload, seconds: float) -> Round:
         """Measures a window in the middle of the load. Repeats it with more jobs if the queue ran empty."""
@@ -195,6 +195,7 @@ def measure(language: Language, peer: str, workloads: list[Workload], options: a
                     contender.rounds[workload].append(contender.run(workload, options.seconds))
         for contender in contenders:
             contender.finish()
+        servers["baton"].shut_down()  # An instrumented build writes its PGO counters only on a clean exit.
         return contenders
 
 
