@@ -7,6 +7,9 @@ use crate::core::{RequestPolicy, call};
 use crate::retry::Rpc;
 use crate::{Client, Error};
 
+/// First cluster feature level that supports observers.
+const OBSERVERS_LEVEL: u32 = 15;
+
 impl Client {
     /// Lists the members. With `linearizable`, the list is confirmed with the leader. Otherwise it is the responding member's
     /// local view, which needs no leader.
@@ -35,6 +38,34 @@ impl Client {
             peer_ur_ls: peer_urls,
             is_learner,
             is_observer: false,
+        };
+        call!(
+            self,
+            self.policy(Rpc::MemberAdd),
+            ClusterClient.member_add(request)
+        )
+    }
+
+    /// Adds an observer: a member that serves all client calls and never votes.
+    ///
+    /// # Errors
+    /// See [`Error`]. Returns [`Error::Invalid`] if the cluster does not support observers.
+    pub async fn member_add_observer(
+        &self,
+        peer_urls: Vec<String>,
+    ) -> Result<pb::MemberAddResponse, Error> {
+        // etcd and earlier releases would ignore the role and add a learner.
+        let level = self.status().await?.level;
+        if level < OBSERVERS_LEVEL {
+            return Err(Error::Invalid(format!(
+                "observers require a Baton cluster at feature level {OBSERVERS_LEVEL}, but the level is {level}: start and upgrade \
+                 all members first"
+            )));
+        }
+        let request = pb::MemberAddRequest {
+            peer_ur_ls: peer_urls,
+            is_learner: true,
+            is_observer: true,
         };
         call!(
             self,
@@ -89,15 +120,17 @@ impl Client {
         )
     }
 
-    /// Replaces the endpoints with the client URLs of all voting members, and returns them. A member that has not started yet
-    /// has no client URLs. If no member has any, the endpoints are unchanged.
+    /// Replaces the endpoints with the client URLs of all voting members and observers, and returns them. A member that has not
+    /// started yet has no client URLs. If no member has any, the endpoints are unchanged.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn sync_endpoints(&self) -> Result<Vec<String>, Error> {
         let members = self.member_list(true).await?.members;
-        let voters = members.into_iter().filter(|member| !member.is_learner);
-        let urls: Vec<String> = voters.flat_map(|member| member.client_ur_ls).collect();
+        let serving = members
+            .into_iter()
+            .filter(|member| !member.is_learner || member.is_observer);
+        let urls: Vec<String> = serving.flat_map(|member| member.client_ur_ls).collect();
         if !urls.is_empty() {
             self.set_endpoints(&urls)?;
         }

@@ -80,6 +80,29 @@ async fn a_learner_is_replaced_by_a_learner_and_a_misconfigured_start_is_reporte
 }
 
 #[tokio::test]
+async fn an_observer_is_replaced_by_an_observer() {
+    let mut cluster = Cluster::start(&baton(), 1).await.expect("a cluster");
+    let address = cluster.members[0].address();
+    let ctl = async |line: &str| batonctl(&address, line).await;
+    let url = cluster.another().peer_url();
+    let added = ctl(&format!("member add m1 --observer --peer-urls={url}")).await;
+    assert!(added.out.contains("added as observer"), "{added}");
+    let observer = &mut cluster.members[1];
+    observer.start().expect("the server starts");
+    observer.serves().await.expect("the server is ready");
+    lose_disk(observer);
+    let status = ctl("status").await;
+    let summary = "1 of 1 reachable, leader m0; 0 of 1 observers reachable";
+    assert!(status.out.contains(summary), "{status}");
+
+    let replacing = begin_replacing(&address, "m1").await;
+    observer.start().expect("the server starts");
+    replacing.exits_with(0).await;
+    let members = ctl("member list").await;
+    assert!(members.out.contains(", observer\n"), "{members}");
+}
+
+#[tokio::test]
 async fn a_member_is_not_removed_if_its_replacement_would_be_rejected() {
     let mut cluster = Cluster::start(&lenient(), 4).await.expect("a cluster");
     let address = cluster.members[0].address();

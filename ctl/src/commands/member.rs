@@ -40,6 +40,9 @@ Example:
         /// Add the member as a learner, which does not vote until it is promoted
         #[arg(long)]
         learner: bool,
+        /// Add the member as an observer, which serves clients and never votes
+        #[arg(long, conflicts_with = "learner")]
+        observer: bool,
     },
     /// Permanently remove a member
     #[command(override_usage = "batonctl member remove <MEMBER_ID>")]
@@ -83,9 +86,13 @@ impl Member {
                 arguments,
                 peer_urls,
                 learner,
+                observer,
             } => {
                 let name = new_name(&arguments)?;
-                let response = client.member_add(urls(&peer_urls)?, learner).await?;
+                let response = match observer {
+                    true => client.member_add_observer(urls(&peer_urls)?).await?,
+                    false => client.member_add(urls(&peer_urls)?, learner).await?,
+                };
                 output.print(&Reply::MemberAdd(&response, name))
             }
             Self::Remove { arguments } => {

@@ -47,9 +47,13 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     print_stderr(format_args!("removed member {:x} at {urls}", lost.id));
     let added = add(context, lost).await;
     let added = added.map_err(|error| {
-        let learner = if lost.is_learner { " --learner" } else { "" };
+        let role = match (lost.is_observer, lost.is_learner) {
+            (true, _) => " --observer",
+            (_, true) => " --learner",
+            _ => "",
+        };
         let next = format!(
-            "add the replacement with: batonctl member add {name} --peer-urls={urls}{learner}"
+            "add the replacement with: batonctl member add {name} --peer-urls={urls}{role}"
         );
         Failure::error(format!("{}\n{next}", Failure::from(error).text))
     })?;
@@ -88,7 +92,10 @@ async fn add(
     let mut is_reported = false;
     loop {
         let urls = lost.peer_ur_ls.clone();
-        let added = context.client.member_add(urls, lost.is_learner).await;
+        let added = match lost.is_observer {
+            true => context.client.member_add_observer(urls).await,
+            false => context.client.member_add(urls, lost.is_learner).await,
+        };
         let is_early = matches!(&added, Err(error) if error
             .refusal()
             .is_some_and(|refusal| refusal.message == "etcdserver: unhealthy cluster"));

@@ -227,6 +227,9 @@ impl Fields<'_> {
                 self.quoted("ClientURL", url);
             }
             self.plain("IsLearner", member.is_learner);
+            if member.is_observer {
+                self.plain("IsObserver", true);
+            }
             put_line!(self.out);
         }
     }

@@ -286,6 +286,7 @@ fn member(json: &mut Object<'_>, member: &pb::Member, hex: bool) {
         json.text(url);
     });
     json.flag("isLearner", member.is_learner);
+    json.flag("isObserver", member.is_observer);
 }
 
 /// A writer for one JSON value.

@@ -197,7 +197,11 @@ fn time_to_live(out: &mut Vec<u8>, reply: &pb::LeaseTimeToLiveResponse, keys: bo
 fn member_add(out: &mut Vec<u8>, reply: &pb::MemberAddResponse, name: &str) {
     let added = reply.member.clone().unwrap_or_default();
     let cluster = reply.header.unwrap_or_default().cluster_id;
-    let role = if added.is_learner { " as learner" } else { "" };
+    let role = match (added.is_observer, added.is_learner) {
+        (true, _) => " as observer",
+        (_, true) => " as learner",
+        _ => "",
+    };
     put_line!(
         out,
         "Member {:16x} added{role} to cluster {cluster:16x}",

@@ -37,7 +37,10 @@ pub(super) fn members(response: &pb::MemberListResponse) -> Table {
             member.name.clone(),
             member.peer_ur_ls.join(","),
             member.client_ur_ls.join(","),
-            member.is_learner.to_string(),
+            match member.is_observer {
+                true => "observer".to_owned(),
+                false => member.is_learner.to_string(),
+            },
         ]
     });
     (

@@ -60,13 +60,21 @@ impl Status {
 }
 
 fn print(context: &Context, overview: &pb::Overview) -> Result<()> {
-    let members = &overview.members;
+    let (observers, members): (Vec<_>, Vec<_>) =
+        overview.members.iter().partition(|it| it.observer);
+    let observers = match observers.len() {
+        0 => String::new(),
+        all => {
+            let reachable = observers.iter().filter(|it| it.reachable).count();
+            format!("; {reachable} of {all} observers reachable")
+        }
+    };
     let reachable = members.iter().filter(|it| it.reachable).count();
     let leader = members.iter().find(|it| it.leader && overview.has_quorum);
     let totals = overview.totals.unwrap_or_default();
     let jobs = totals.jobs.unwrap_or_default();
     output::print(format!(
-        "Version  Baton {}\nMembers  {reachable} of {} reachable, {}\nLocks    {} with {} waiting\n\
+        "Version  Baton {}\nMembers  {reachable} of {} reachable, {}{observers}\nLocks    {} with {} waiting\n\
          Queues   {} with {} available, {} claimed, {} delayed, {} blocked and {} dead\n\n",
         on_one_line(&overview.version),
         members.len(),
