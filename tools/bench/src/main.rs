@@ -107,8 +107,11 @@ enum Command {
     Worker(jobs::Worker),
     /// Compares job queues on Baton, Redis and PostgreSQL under the same workload.
     Queues(queues::Options),
-    /// Checks that 100,000 leases keep their locks through a leader kill and a rolling restart, and compares with etcd.
+    /// Checks that SDK sessions keep their locks through a leader kill and a rolling restart, and measures the cost of a session.
     Sessions(acceptance::sessions::Options),
+    /// A generator process of `sessions`.
+    #[command(hide = true)]
+    SessionClients { plan: String },
     /// Checks that 500 workers rebalance 10,000 shards within a second with the fewest moves, and write nothing while idle.
     Shards(acceptance::shards::Options),
     /// Checks that locks stay held and fast under a bulk load of three times the saturation throughput, and compares with etcd.
@@ -165,6 +168,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Jobs(options) => jobs::run(&options).await,
         Command::Queues(options) => queues::run(&options).await,
         Command::Sessions(options) => acceptance::sessions::run(&options).await,
+        Command::SessionClients { plan } => acceptance::fleet::process::run(&plan).await,
         Command::Shards(options) => acceptance::shards::run(&options).await,
         Command::Overload(options) => acceptance::overload::run(&options).await,
         Command::Soak(options) => acceptance::soak::run(&options).await,

@@ -130,6 +130,27 @@ pub fn version_of(program: &Program) -> Result<String> {
     Ok(version)
 }
 
+/// Enables authentication and returns a user with read and write access to all keys. `root` has the same password.
+pub async fn enable_auth(client: &Client) -> Result<Credentials> {
+    let user = Credentials {
+        user: "app".to_owned(),
+        password: "secret".to_owned(),
+    };
+    client.role_add("all").await?;
+    let everything = authpb::Permission {
+        perm_type: authpb::permission::Type::Readwrite.into(),
+        key: "\0".into(),
+        range_end: "\0".into(),
+    };
+    client.role_grant_permission("all", everything).await?;
+    for (name, role) in [("root", "root"), (&user.user, "all")] {
+        client.user_add(name, Some(user.password.clone())).await?;
+        client.user_grant_role(name, role).await?;
+    }
+    client.auth_enable().await?;
+    Ok(user)
+}
+
 impl Target {
     pub async fn start(program: &Program, members: usize) -> Result<Self> {
         Ok(Self {
@@ -174,7 +195,7 @@ impl Target {
         Ok(target)
     }
 
-    /// Enables authentication and returns a user with read and write access to all keys.
+    /// Enables authentication once every member serves.
     async fn add_users(&self) -> Result<Credentials> {
         for url in self.urls() {
             Client::with_options([url], self.options.clone())?
@@ -182,23 +203,7 @@ impl Target {
                 .await?;
         }
         let client = Client::with_options(self.urls(), self.options.clone())?;
-        let user = Credentials {
-            user: "app".to_owned(),
-            password: "secret".to_owned(),
-        };
-        client.role_add("all").await?;
-        let everything = authpb::Permission {
-            perm_type: authpb::permission::Type::Readwrite.into(),
-            key: "\0".into(),
-            range_end: "\0".into(),
-        };
-        client.role_grant_permission("all", everything).await?;
-        for (name, role) in [("root", "root"), (&user.user, "all")] {
-            client.user_add(name, Some(user.password.clone())).await?;
-            client.user_grant_role(name, role).await?;
-        }
-        client.auth_enable().await?;
-        Ok(user)
+        enable_auth(&client).await
     }
 
     /// Client URLs of all members.

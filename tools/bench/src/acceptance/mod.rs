@@ -1,6 +1,9 @@
-//! Pass/fail measurements of unattended operation. Each starts its own cluster of three members.
+//! Pass/fail measurements of unattended operation. Each starts its own cluster.
 
 mod bulk;
+mod costs;
+mod deployment;
+pub mod fleet;
 mod holders;
 mod monitor;
 pub mod overload;

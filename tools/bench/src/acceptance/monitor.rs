@@ -8,7 +8,6 @@ use baton_test_cluster::process::Cluster;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::servers::MEMBERS;
 use crate::scrape::MIB;
 use crate::usage::{self, Usage};
 
@@ -18,6 +17,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 pub struct Monitor {
     /// Every process that a member has had, by process ID.
     processes: Arc<Mutex<BTreeMap<u32, Process>>>,
+    members: usize,
     _sampler: JoinSet<()>,
 }
 
@@ -55,6 +55,7 @@ impl Monitor {
         });
         let monitor = Self {
             processes,
+            members: cluster.members.len(),
             _sampler: sampler,
         };
         monitor.track(cluster);
@@ -72,8 +73,8 @@ impl Monitor {
     }
 
     /// Returns the CPU time of each member so far, in seconds.
-    pub fn cpu_seconds(&self) -> [f64; MEMBERS] {
-        let mut seconds = [0.0; MEMBERS];
+    pub fn cpu_seconds(&self) -> Vec<f64> {
+        let mut seconds = vec![0.0; self.members];
         for process in self.processes.lock().values() {
             seconds[process.member] += process.cpu_micros / 1e6;
         }
@@ -81,8 +82,8 @@ impl Monitor {
     }
 
     /// Returns the peak resident memory of each member so far, in MiB.
-    pub fn peak_mib(&self) -> [f64; MEMBERS] {
-        let mut peaks = [0.0_f64; MEMBERS];
+    pub fn peak_mib(&self) -> Vec<f64> {
+        let mut peaks = vec![0.0_f64; self.members];
         for process in self.processes.lock().values() {
             peaks[process.member] = peaks[process.member].max(process.peak_bytes as f64 / MIB);
         }

@@ -11,7 +11,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use super::bulk::{Bulk, Shape, Tally};
-use super::holders::{Api, Holders};
+use super::holders::Holders;
 use super::monitor::Monitor;
 use super::servers::{MEMBERS, Servers};
 use super::verdict::{self, Column, per_member};
@@ -55,7 +55,7 @@ struct Outcome {
     bulk: Tally,
     locks_lost: usize,
     longest_gap: Duration,
-    peak_mib: [f64; MEMBERS],
+    peak_mib: Vec<f64>,
 }
 
 /// The results of the lock prober.
@@ -110,7 +110,7 @@ async fn measure(program: Program, options: &Options) -> Result<Outcome> {
     ensure!(saturating_rate > 0.0, "no bulk request completed");
 
     let count = usize::from(options.holders);
-    let holders = Holders::start(&urls, count, count, HOLDER_TTL, Api::Etcd);
+    let holders = Holders::start(&urls, count, count, HOLDER_TTL);
     holders.acquired(SETUP_TIMEOUT).await;
     let acquired = holders.counts().acquired;
     ensure!(acquired == count, "acquired {acquired} of {count} locks");
@@ -271,7 +271,10 @@ impl Outcome {
                 "Bulk requests in flight at the end",
                 bulk.unfinished.to_string(),
             ),
-            ("Peak RSS per member, MiB", per_member(self.peak_mib)),
+            (
+                "Peak RSS per member, MiB",
+                per_member(self.peak_mib.clone()),
+            ),
         ];
         rows.map(|(label, value)| (label.to_owned(), value)).into()
     }

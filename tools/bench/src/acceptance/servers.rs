@@ -8,20 +8,20 @@ use clap::Args;
 
 use crate::{host, target};
 
-/// Size of every cluster.
+/// Default size of a cluster.
 pub const MEMBERS: usize = 3;
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct Servers {
     /// The server under test. Default: batond next to this executable.
     #[arg(long)]
     a: Option<PathBuf>,
     /// The server to compare with, which does not affect the verdict. Default: the installed etcd.
     #[arg(long)]
-    b: Option<PathBuf>,
+    pub b: Option<PathBuf>,
     /// Measures only the server under test.
     #[arg(long, conflicts_with = "b")]
-    alone: bool,
+    pub alone: bool,
 }
 
 impl Servers {

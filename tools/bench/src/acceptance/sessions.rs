@@ -1,16 +1,19 @@
-//! The `sessions` command: many leases, each holding a lock, through a leader kill and a rolling restart.
+//! The `sessions` command: many sessions or leases, each holding a lock, through a leader kill and a rolling restart.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::process::Program;
 use clap::{Args, value_parser};
 use tokio::time::sleep;
 
-use super::holders::{Api, Holders, Lost};
+use super::costs::Costs;
+use super::deployment::{Deployment, Topology};
+use super::fleet::{self, Fleet, Plan};
+use super::holders::{Counts, Holders, Lost};
 use super::monitor::Monitor;
-use super::servers::{MEMBERS, Servers};
+use super::servers::Servers;
 use super::verdict::{self, Column, per_member};
 use crate::report::digits;
 use crate::usage::Usage;
@@ -21,30 +24,103 @@ const PROGRESS: Duration = Duration::from_secs(5);
 pub struct Options {
     #[command(flatten)]
     servers: Servers,
-    /// Number of leases. Each holds one lock.
-    #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
-    leases: u32,
-    /// Uses Baton's client-renewed sessions instead of etcd's leases and lock service. Requires --alone, because etcd has none.
-    #[arg(long, requires = "alone")]
+    #[command(flatten)]
+    topology: Topology,
+    /// Number of sessions or leases. Each holds one lock. Default: 10000, or 100000 with --etcd-leases.
+    #[arg(long, visible_alias = "sessions", value_parser = value_parser!(u32).range(1..))]
+    leases: Option<u32>,
+    /// Uses etcd's leases and lock service on shared gRPC connections, and compares with etcd. Implied by --b and --connections.
+    #[arg(long)]
+    etcd_leases: bool,
+    /// Uses sessions as the SDKs do, each with its own renewal connection and WatchSession stream. This is the default.
+    #[arg(long, conflicts_with_all = ["etcd_leases", "b"])]
     client_renewed: bool,
-    /// With --client-renewed, one in this many sessions waits for its lock and keeps a WatchSession stream open.
-    #[arg(long, default_value_t = 100, requires = "client_renewed", value_parser = value_parser!(u32).range(1..))]
+    /// Only one in this many sessions keeps a WatchSession stream open.
+    #[arg(long, default_value_t = 1, conflicts_with_all = ["etcd_leases", "b"], value_parser = value_parser!(u32).range(1..))]
     watch_every: u32,
-    /// Number of connections that share the leases.
-    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(1..))]
-    connections: u32,
+    /// Number of connections that share etcd's leases. Default: 1000. Ignored with --client-renewed.
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    connections: Option<u32>,
     /// TTL of the leases, in seconds. The pauses between restarts are proportional to it.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(2..=3600))]
     ttl: u64,
     /// Duration of the steady state, in seconds.
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
+    /// Shuts the cluster down cleanly after the steady state.
+    #[arg(long)]
+    no_faults: bool,
     /// Time allowed for acquiring all locks, in seconds.
     #[arg(long, default_value_t = 300)]
     setup_seconds: u64,
     /// Highest resident memory that a member may reach, in MiB.
     #[arg(long, default_value_t = 512)]
     memory_mib: u32,
+}
+
+impl Options {
+    fn uses_etcd_leases(&self) -> bool {
+        !self.client_renewed
+            && (self.etcd_leases || self.connections.is_some() || self.servers.b.is_some())
+    }
+
+    fn leases(&self) -> u32 {
+        self.leases.unwrap_or(if self.uses_etcd_leases() {
+            100_000
+        } else {
+            10_000
+        })
+    }
+}
+
+enum Clients {
+    Sdk(Fleet),
+    Etcd(Holders),
+}
+
+impl Clients {
+    fn start(deployment: &Deployment, options: &Options) -> Result<Self> {
+        let (leases, ttl) = (options.leases(), Duration::from_secs(options.ttl));
+        if options.uses_etcd_leases() {
+            let connections = options.connections.unwrap_or(1000).min(leases);
+            let urls = deployment.cluster.urls();
+            let holders = Holders::start(&urls, leases as usize, connections as usize, ttl);
+            return Ok(Self::Etcd(holders));
+        }
+        let plan = Plan {
+            clients: 0..leases,
+            endpoints: deployment.endpoints()?,
+            ca: deployment.tls.as_ref().map(|(ca, _)| ca.certificate()),
+            credentials: deployment.user.clone().map(|it| (it.user, it.password)),
+            ttl,
+            watch_every: options.watch_every,
+            setup_limit: Duration::from_secs(options.setup_seconds),
+        };
+        Fleet::start(&plan).map(Self::Sdk)
+    }
+
+    fn counts(&self) -> Counts {
+        match self {
+            Self::Sdk(fleet) => fleet.counts(),
+            Self::Etcd(holders) => holders.counts(),
+        }
+    }
+
+    fn usage(&self) -> Result<Usage> {
+        match self {
+            Self::Sdk(fleet) => Usage::of(&fleet.pids()),
+            Self::Etcd(_) => Usage::own(),
+        }
+    }
+
+    /// Returns the number of WatchSession streams at each member.
+    fn streams(&self, deployment: &Deployment) -> Result<Vec<f64>> {
+        let streams = |address| match self {
+            Self::Sdk(fleet) => fleet.streams(address) as f64,
+            Self::Etcd(_) => 0.0,
+        };
+        Ok(deployment.addresses()?.into_iter().map(streams).collect())
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -71,32 +147,48 @@ struct Sample {
     phase: Phase,
     seconds: f64,
     renewals: u64,
-    cpu_seconds: [f64; MEMBERS],
+    cpu_seconds: Vec<f64>,
     own_cpu_seconds: f64,
     longest_gap: Duration,
     /// Losses since the start of the first phase.
     lost: Lost,
+    /// WatchSession streams per member at the end of the phase.
+    streams: Vec<f64>,
 }
 
 struct Outcome {
     acquired: usize,
     samples: Vec<Sample>,
-    peak_mib: [f64; MEMBERS],
+    costs: Costs,
+    peak_mib: Vec<f64>,
 }
 
 pub async fn run(options: &Options) -> Result<()> {
-    let results = options
-        .servers
+    let (mut servers, leases) = (options.servers.clone(), options.leases());
+    if options.uses_etcd_leases() {
+        ensure!(
+            options.topology.is_plain(),
+            "--observers, --auth and --tls cannot be combined with --etcd-leases, --b or --connections"
+        );
+    } else {
+        let connections = u64::from(leases) + u64::from(leases.div_ceil(options.watch_every));
+        options
+            .topology
+            .check_capacity(connections, fleet::connections_max())?;
+        servers.alone = true;
+    }
+    let results = servers
         .measure(async |program| measure(&program, options).await)
         .await?;
     let columns = results.iter().map(|(name, o)| (name.clone(), o.column()));
     verdict::print_table(&columns.collect::<Vec<_>>());
     let (_, outcome) = &results[0];
+    outcome.costs.print();
     let samples = || outcome.samples.iter();
     verdict::judge(&[
         (
-            outcome.acquired == options.leases as usize,
-            format!("all {} locks were acquired", options.leases),
+            outcome.acquired == leases as usize,
+            format!("all {leases} locks were acquired"),
         ),
         (
             samples().all(|s| s.lost.leases + s.lost.locks == 0),
@@ -114,61 +206,70 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn measure(program: &Program, options: &Options) -> Result<Outcome> {
-    let mut cluster = Cluster::start(program, MEMBERS).await?;
-    let monitor = Monitor::start(&cluster);
-    let api = match options.client_renewed {
-        true => Api::Sessions {
-            watch_every: options.watch_every as usize,
-        },
-        false => Api::Etcd,
-    };
-    let holders = Holders::start(
-        &cluster.urls(),
-        options.leases as usize,
-        options.connections.min(options.leases) as usize,
-        Duration::from_secs(options.ttl),
-        api,
-    );
+    let mut deployment = Deployment::start(program, &options.topology).await?;
+    let monitor = Monitor::start(&deployment.cluster);
+    let mut costs = Costs::measure_idle(&deployment, Duration::from_secs(options.seconds)).await?;
+    let clients = Clients::start(&deployment, options)?;
     let mut samples = Vec::new();
-    for phase in [
-        Phase::Setup,
-        Phase::Steady,
-        Phase::LeaderKill,
-        Phase::RollingRestart,
-    ] {
+    let mut phases = vec![Phase::Setup, Phase::Steady];
+    if !options.no_faults {
+        phases.extend([Phase::LeaderKill, Phase::RollingRestart]);
+    }
+    for phase in phases {
         println!("{}", phase.name());
-        let (started, renewals) = (Instant::now(), holders.counts().renewals);
-        let (cpu_before, own_before) = (monitor.cpu_seconds(), Usage::own()?);
+        let (started, renewals) = (Instant::now(), clients.counts().renewals);
+        let (cpu_before, own_before) = (monitor.cpu_seconds(), clients.usage()?);
         tokio::select! {
-            ended = perform(phase, &mut cluster, &holders, &monitor, options) => ended?,
-            never = show_progress(&holders, &monitor) => match never {},
+            ended = perform(phase, &mut deployment, &mut costs, &clients, &monitor, options) => ended?,
+            never = show_progress(&clients, &monitor) => match never {},
         }
         let cpu = monitor.cpu_seconds();
         samples.push(Sample {
             phase,
             seconds: started.elapsed().as_secs_f64(),
-            renewals: holders.counts().renewals - renewals,
-            cpu_seconds: std::array::from_fn(|member| cpu[member] - cpu_before[member]),
-            own_cpu_seconds: (Usage::own()?.cpu_micros - own_before.cpu_micros) / 1e6,
-            longest_gap: holders.take_longest_gap(),
-            lost: holders.lost().await?,
+            renewals: clients.counts().renewals - renewals,
+            cpu_seconds: cpu
+                .iter()
+                .zip(cpu_before)
+                .map(|(now, before)| now - before)
+                .collect(),
+            own_cpu_seconds: (clients.usage()?.cpu_micros - own_before.cpu_micros) / 1e6,
+            streams: clients.streams(&deployment)?,
+            longest_gap: match &clients {
+                Clients::Sdk(fleet) => fleet.take_longest_gap(),
+                Clients::Etcd(holders) => holders.take_longest_gap(),
+            },
+            lost: match &clients {
+                Clients::Sdk(fleet) => fleet.lost(&deployment.cluster_client()?).await?,
+                Clients::Etcd(holders) => holders.lost().await?,
+            },
         });
-        for member in &mut cluster.members {
+        for member in &mut deployment.cluster.members {
             let is_running = member.is_running();
             ensure!(is_running, "a member exited:\n{}", member.log_tail());
         }
     }
+    let acquired = clients.counts().acquired;
+    drop(clients);
+    if options.no_faults {
+        // An instrumented build writes its PGO counters only on a clean exit.
+        for member in &mut deployment.cluster.members {
+            member.terminate().await?;
+        }
+    }
     Ok(Outcome {
-        acquired: holders.counts().acquired,
+        acquired,
         samples,
+        costs,
         peak_mib: monitor.peak_mib(),
     })
 }
 
 async fn perform(
     phase: Phase,
-    cluster: &mut Cluster,
-    holders: &Holders,
+    deployment: &mut Deployment,
+    costs: &mut Costs,
+    clients: &Clients,
     monitor: &Monitor,
     options: &Options,
 ) -> Result<()> {
@@ -176,23 +277,33 @@ async fn perform(
     match phase {
         Phase::Setup => {
             let limit = Duration::from_secs(options.setup_seconds);
-            holders.acquired(limit).await;
+            match clients {
+                Clients::Sdk(fleet) => fleet.acquired().await,
+                Clients::Etcd(holders) => holders.acquired(limit).await,
+            }
         }
-        Phase::Steady => sleep(Duration::from_secs(options.seconds)).await,
+        Phase::Steady => {
+            costs
+                .measure_loaded(deployment, Duration::from_secs(options.seconds))
+                .await?;
+            let counts = clients.counts();
+            costs.sessions = counts.acquired.saturating_sub(counts.expired) as f64;
+            costs.streams = clients.streams(deployment)?;
+        }
         Phase::LeaderKill => {
-            let leader = cluster.leader().await?;
+            let leader = deployment.leader().await?;
             println!("  killing m{leader}");
-            cluster.members[leader].kill();
+            deployment.cluster.members[leader].kill();
             sleep(ttl / 2).await;
-            restart(cluster, leader, monitor).await?;
+            restart(deployment, leader, monitor).await?;
             // Long enough for every lease that the new leader extended, but nobody renewed, to expire.
             sleep(ttl * 3 / 2).await;
         }
         Phase::RollingRestart => {
-            for member in 0..MEMBERS {
+            for member in 0..deployment.cluster.members.len() {
                 println!("  restarting m{member}");
-                cluster.members[member].terminate().await?;
-                restart(cluster, member, monitor).await?;
+                deployment.cluster.members[member].terminate().await?;
+                restart(deployment, member, monitor).await?;
                 sleep(ttl / 2).await;
             }
             sleep(ttl).await;
@@ -201,17 +312,17 @@ async fn perform(
     Ok(())
 }
 
-async fn restart(cluster: &mut Cluster, member: usize, monitor: &Monitor) -> Result<()> {
-    cluster.members[member].start()?;
-    monitor.track(cluster);
-    cluster.ready().await
+async fn restart(deployment: &mut Deployment, member: usize, monitor: &Monitor) -> Result<()> {
+    deployment.launch(member)?;
+    monitor.track(&deployment.cluster);
+    deployment.ready(member).await
 }
 
-async fn show_progress(holders: &Holders, monitor: &Monitor) -> Infallible {
+async fn show_progress(clients: &Clients, monitor: &Monitor) -> Infallible {
     loop {
-        let (started, before) = (Instant::now(), holders.counts());
+        let (started, before) = (Instant::now(), clients.counts());
         sleep(PROGRESS).await;
-        let counts = holders.counts();
+        let counts = clients.counts();
         println!(
             "  {:>7} acquired  {:>7} expired  {:>7.0} renewals/s  peak RSS {} MiB",
             counts.acquired,
@@ -242,12 +353,15 @@ impl Outcome {
             let (Lost { leases, locks }, gap) = (sample.lost, sample.longest_gap);
             row(
                 "CPU per member, %",
-                per_member(sample.cpu_seconds.map(percent)),
+                per_member(sample.cpu_seconds.iter().copied().map(percent)),
             );
+            if sample.streams.iter().any(|count| *count > 0.0) {
+                row("streams per member", per_member(sample.streams.clone()));
+            }
             row("longest renewal gap, s", digits(gap.as_secs_f64()));
             row("leases / locks lost so far", format!("{leases} / {locks}"));
         }
-        let peaks = per_member(self.peak_mib);
+        let peaks = per_member(self.peak_mib.clone());
         column.push(("Peak RSS per member, MiB".to_owned(), peaks));
         column
     }

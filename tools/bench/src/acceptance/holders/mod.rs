@@ -1,7 +1,6 @@
 //! Lock holders, each with a lease of its own. A client has one connection and one timer for many of them.
 
 mod etcd;
-mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,6 +12,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_recipes_core::txn;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -20,25 +20,13 @@ use tokio::time::{sleep, timeout};
 use crate::grpc::Connection;
 use crate::rpc::{self, LEASES, RANGE};
 
-const PREFIX: &str = "held/";
+pub const PREFIX: &str = "held/";
 /// Interval of the Go client's send loop, and its delay before it reopens a stream.
 const TICK: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of keys per request when reading the locks back.
 const PAGE: i64 = 10_000;
-
-/// The API that the holders use.
-#[derive(Clone, Copy)]
-pub enum Api {
-    /// etcd's leases and lock service.
-    Etcd,
-    /// Client-renewed sessions.
-    Sessions {
-        /// One in this many sessions has to wait for its lock, and keeps a WatchSession stream open.
-        watch_every: usize,
-    },
-}
 
 /// Running clients. Dropping it stops their renewals.
 pub struct Holders {
@@ -48,7 +36,7 @@ pub struct Holders {
 }
 
 /// Totals over all clients.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Counts {
     /// Locks that were acquired, including those lost since.
     pub acquired: usize,
@@ -68,7 +56,6 @@ pub struct Lost {
 }
 
 struct Client {
-    api: Api,
     ttl: Duration,
     connection: watch::Sender<Option<Connection>>,
     state: Mutex<State>,
@@ -84,14 +71,11 @@ struct State {
     is_acquiring: bool,
     renewals: u64,
     longest_gap: Duration,
-    /// For each watched session, the highest ID of a hold that its stream has granted.
-    grants: BTreeMap<i64, watch::Receiver<u64>>,
-    watchers: JoinSet<()>,
 }
 
 impl Holders {
     /// Starts `clients` clients, which acquire `count` locks in total, each with a lease of its own.
-    pub fn start(urls: &[String], count: usize, clients: usize, ttl: Duration, api: Api) -> Self {
+    pub fn start(urls: &[String], count: usize, clients: usize, ttl: Duration) -> Self {
         let (mut all, mut tasks) = (Vec::new(), JoinSet::new());
         for index in 0..clients {
             let state = Mutex::new(State {
@@ -99,7 +83,6 @@ impl Holders {
                 ..State::default()
             });
             let client = Arc::new(Client {
-                api,
                 ttl,
                 connection: watch::Sender::default(),
                 state,
@@ -232,20 +215,13 @@ impl Client {
     async fn acquire(&self, number: usize, lease: &mut Option<i64>) -> Result<()> {
         let connection = self.connection.borrow().clone();
         let connection = connection.context("not connected")?;
-        let id = match (*lease, self.api) {
-            (Some(id), _) => id,
-            (None, Api::Etcd) => self.grant(&connection).await?,
-            (None, Api::Sessions { .. }) => self.open_session(&connection, number).await?,
+        let id = match *lease {
+            Some(id) => id,
+            None => self.grant(&connection).await?,
         };
         *lease = Some(id);
         let name = format!("{PREFIX}{number}");
-        let key = match self.api {
-            Api::Etcd => rpc::lock(&connection, &name, id).await?,
-            Api::Sessions { watch_every } if number.is_multiple_of(watch_every) => {
-                self.acquire_contended(&connection, &name, id).await?
-            }
-            Api::Sessions { .. } => session::acquire_free(&connection, &name, id).await?,
-        };
+        let key = rpc::lock(&connection, &name, id).await?;
         // A copy, because the response pins the connection's read buffer.
         let key = Bytes::copy_from_slice(&key);
         self.state.lock().locks.push((key, id));
@@ -265,11 +241,8 @@ impl Client {
                 continue;
             };
             self.connection.send_replace(Some(connection.clone()));
-            let (_failure, pause) = match self.api {
-                Api::Etcd => (self.renew_on_stream(&connection).await, TICK),
-                Api::Sessions { .. } => (self.renew_sessions(&connection).await, TICK / 10),
-            };
-            sleep(pause).await;
+            let _failure = self.renew_on_stream(&connection).await;
+            sleep(TICK).await;
         }
     }
 
