@@ -58,6 +58,8 @@ pub fn quick(seed: u64) -> Vec<Plan> {
                     target: Leader,
                     inbound: false,
                 },
+                Fault::Isolate { target: OBSERVER },
+                Fault::Kill { target: OBSERVER },
             ],
             hold_ms: 2800,
             gates: &[("leaders/changes", 2), ("faults/one_way proved", 2)],
@@ -296,6 +298,10 @@ fn pressure(seed: u64, turn: u64) -> Plan {
 /// The run of the quick campaign that uses TLS.
 const WITH_TLS: &str = "leaders-die";
 
+/// The runs of the quick campaign that have an observer beside their three voters.
+const WITH_OBSERVER: [&str; 2] = ["leaders-are-cut-off", "history-is-compacted"];
+const OBSERVER: Target = Target::Member(4);
+
 /// Compact description of a run of the quick campaign.
 struct Scenario {
     name: &'static str,
@@ -322,14 +328,16 @@ impl Scenario {
         let loads = self.workloads.iter().map(|workload| load(*workload));
         let changes_members = self.workloads.contains(&Workload::Members);
         let hurry = changes_members.then(|| NO_STRICT_RECONFIG.to_owned());
+        let observer = WITH_OBSERVER.contains(&self.name);
         with_gates(Plan {
             name: self.name.to_owned(),
             seed: seed::stream_seed(seed, self.name),
-            members: self.members,
+            members: self.members + u64::from(observer),
             server: Server {
                 snapshot_count: 200,
                 disk: DiskKind::Ext4,
                 tls: self.name == WITH_TLS,
+                observer,
                 flags: hurry.into_iter().collect(),
                 ..Server::default()
             },

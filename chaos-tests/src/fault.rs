@@ -17,7 +17,7 @@ use crate::units::Member;
 pub enum Target {
     /// The current leader.
     Leader,
-    /// A random follower.
+    /// A random follower or observer.
     Follower,
     /// A random member.
     Any,

@@ -13,7 +13,7 @@ pub struct Plan {
     pub name: String,
     /// Seed of all random choices in the run.
     pub seed: u64,
-    /// Cluster size: 1, 3 or 5.
+    /// Cluster size: 1, 3 or 5 voters, and at most one observer. `(members - 1) / 2` members may therefore always fail.
     pub members: u64,
     /// Server configuration.
     pub server: Server,
@@ -28,6 +28,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns the number of voters. They found the cluster, and have the lowest numbers.
+    pub fn voters(&self) -> u64 {
+        self.members - u64::from(self.server.observer)
+    }
+
     /// Returns whether authentication is enabled. The roles workload requires it.
     pub fn has_users(&self) -> bool {
         self.server.users || self.has(Workload::Roles)
@@ -84,6 +89,9 @@ pub struct Server {
     /// Whether members and clients use mutual TLS. Simulation ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
+    /// Whether the last member is an observer, which joins before the load starts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub observer: bool,
     /// File descriptor limit of each member. Defaults to the host's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_files: Option<u64>,
@@ -247,6 +255,7 @@ impl Default for Server {
             flags: Vec::new(),
             users: false,
             tls: false,
+            observer: false,
             open_files: None,
             mutant: None,
         }

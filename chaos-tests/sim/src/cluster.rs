@@ -236,7 +236,7 @@ impl Cluster {
         });
         let world = World {
             seed: plan.seed,
-            members: plan.members,
+            members: plan.voters(),
             config,
             net,
             wire: ClientNet::new(seed::stream(plan.seed, "wire")),

@@ -17,7 +17,7 @@ use chaos_tests::run::{Run, RunMode, clear, write_json};
 use chaos_tests::seed;
 use chaos_tests::verdict::{Judgement, Verdict, Violation};
 use chaos_tests::workload::witness::{Witnessed, Witnesses};
-use chaos_tests::workload::{self, Context, final_reads, users};
+use chaos_tests::workload::{self, Context, final_reads, members, users};
 use futures_util::future::join_all;
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -189,8 +189,13 @@ struct Driver {
 impl Driver {
     async fn tell(mut self) -> Judgement {
         let everyone: Vec<Member> = (1..=self.plan.members).collect();
-        for member in &everyone {
-            self.control.order(*member, ProcessCommand::Start).await;
+        for member in 1..=self.plan.voters() {
+            self.control.order(member, ProcessCommand::Start).await;
+        }
+        if self.plan.server.observer {
+            let peer_url = format!("http://m{}:2380", self.plan.members);
+            // `demand_service` reports a failure.
+            members::add_observer(&self.context, peer_url).await;
         }
         self.demand_service(&everyone).await;
         if self.plan.has_users() && !users::set_up(&self.context).await {

@@ -38,6 +38,7 @@ pub fn plan(seed: u64) -> Plan {
     draw_quotas(&mut plan);
     draw_sessions(&mut plan);
     draw_shards(&mut plan);
+    draw_observer(&mut plan);
     let is_stale = |planned: &PlannedFault| matches!(planned.fault, Fault::StaleSnapshot { .. });
     if plan.faults.iter().any(is_stale) {
         // Lagging members then need snapshots.
@@ -53,6 +54,15 @@ pub fn plan(seed: u64) -> Plan {
         plan.duration_ms += CALM_MS;
     }
     plan
+}
+
+/// Adds an observer to one in three runs that have at most three voters and no membership changes.
+fn draw_observer(plan: &mut Plan) {
+    let is_drawn = seed::stream(plan.seed, "observer").random_range(0..3) == 0;
+    if is_drawn && plan.members <= 3 && !plan.has(Workload::Members) {
+        plan.server.observer = true;
+        plan.members += 1;
+    }
 }
 
 /// Returns the gates of every run. They only rule out an idle run, and can be met before the first fault.

@@ -35,7 +35,7 @@ pub type Millis = u64;
 pub struct World {
     /// Seed of all randomness.
     pub seed: u64,
-    /// Cluster size.
+    /// Number of founding members.
     pub members: u64,
     /// The server configuration.
     pub config: Arc<Config>,

@@ -57,6 +57,8 @@ struct LastStatus {
 pub struct Cluster {
     /// The members, in the order of their numbers.
     pub nodes: Vec<Arc<Node>>,
+    /// See [`Plan::voters`].
+    pub voters: u64,
     /// The authentication method.
     pub users: Users,
     /// The certificates, if TLS is enabled.
@@ -78,6 +80,7 @@ impl Cluster {
         net::build(plan.members).await?;
         let mut cluster = Self {
             nodes: Vec::new(),
+            voters: plan.voters(),
             users: match plan.has_users() {
                 true => Users::Tokens(Tokens::default()),
                 false => Users::Nobody,
@@ -131,15 +134,16 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts all members, waits until they respond and have a leader, and begins to poll their status.
+    /// Starts the voters, waits until they respond and have a leader, and begins to poll the status of all members.
     ///
     /// # Errors
     /// If a process exits or does not respond within a minute, or if `mutant` is not active.
     pub async fn start(&mut self, mutant: Option<&str>, recorder: &Recorder) -> Result<()> {
-        for node in &self.nodes {
+        let voters = || self.nodes.iter().filter(|node| node.member <= self.voters);
+        for node in voters() {
             node.start()?;
         }
-        for node in &self.nodes {
+        for node in voters() {
             if !node.answers(START_TIMEOUT).await {
                 bail!(
                     "m{} is not ready{}: {}",
@@ -263,6 +267,13 @@ fn supports_flag(server: &Path, flag: &str) -> bool {
     })
 }
 
+/// Returns the URLs on which a member listens for peers. It initially advertises the first.
+pub(super) fn peer_urls(plan: &Plan, member: Member) -> [String; 2] {
+    let scheme = if plan.server.tls { "https" } else { "http" };
+    let address = Party::Member(member).address();
+    PEER_PORTS.map(|port| format!("{scheme}://{address}:{port}"))
+}
+
 fn arguments(
     plan: &Plan,
     member: Member,
@@ -273,10 +284,11 @@ fn arguments(
     let client = format!("{scheme}://{}:{}", address(member), net::CLIENT_PORT);
     // The harness reads HTTP endpoints without TLS.
     let listen = client.replace("https", "http");
-    let peers = |member| PEER_PORTS.map(|port| format!("{scheme}://{}:{port}", address(member)));
+    let peers = |member| peer_urls(plan, member);
     // The initial peer URL.
     let peer = |member| peers(member)[0].clone();
-    let cluster: Vec<String> = (1..=plan.members)
+    // The voters found the cluster without the observer.
+    let cluster: Vec<String> = (1..=plan.voters().max(member))
         .map(|member| format!("m{member}={}", peer(member)))
         .collect();
     let server = &plan.server;

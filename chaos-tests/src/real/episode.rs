@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::address::Party;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, peer_urls};
 use super::nemesis::Nemesis;
 use super::net;
 use super::sandbox::{EMPTY_INSIDE, Sandbox};
@@ -28,7 +28,7 @@ use crate::run::{Run, RunMode, clear, write_json};
 use crate::verdict::{Judgement, Outcome, Verdict};
 use crate::workload::final_reads;
 use crate::workload::witness::{Witnessed, Witnesses};
-use crate::workload::{self, Context, pulse, users};
+use crate::workload::{self, Context, members, pulse, users};
 
 /// Default timeout for a client's call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -145,6 +145,12 @@ async fn drive(
         witnessed: Witnessed::default(),
         machines: cluster.machines(),
     };
+    let [peer_url, _] = peer_urls(plan, plan.members);
+    if plan.server.observer && !members::add_observer(&context, peer_url).await {
+        harness
+            .inconclusive
+            .push("the observer did not start to serve".to_owned());
+    }
     if plan.has_users() && !users::set_up(&context).await {
         errors.push("cannot set up the users".to_owned());
     }

@@ -153,12 +153,15 @@ fn plain(value: &serde_json::Value) -> String {
 
 /// Describes a plan in one sentence.
 pub fn plan(plan: &Plan) -> String {
-    let members = match plan.members {
+    let mut members = match plan.voters() {
         1 => "One member".to_owned(),
         3 => "Three members".to_owned(),
         5 => "Five members".to_owned(),
         n => format!("{n} members"),
     };
+    if plan.server.observer {
+        members.push_str(" and an observer");
+    }
     let disk = match plan.server.disk {
         DiskKind::Directory => "",
         DiskKind::Ext4 => ", each on its own ext4 file system,",

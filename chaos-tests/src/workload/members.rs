@@ -41,6 +41,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time that an operator gets to finish its change after the workload must stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(45);
 
+/// Time that an observer may take to join and serve.
+const OBSERVER_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Runs `clients` operators, each of which works on one machine at a time.
 pub async fn run(context: Context, clients: u32) {
     let mut first = Operator::new(&context, 0, Arc::default());
@@ -55,6 +58,31 @@ pub async fn run(context: Context, clients: u32) {
     operators.join_all().await;
 }
 
+/// Adds the last machine as an observer and starts it. Returns whether it serves in time.
+pub async fn add_observer(context: &Context, peer_url: String) -> bool {
+    let mut operator = Operator::new(context, 0, Arc::default());
+    let host = Host {
+        machine: context.members,
+        id: 0,
+        is_learner: true,
+        is_observer: true,
+        urls: vec![peer_url],
+    };
+    let serves = async {
+        // The checker needs the initial membership.
+        operator.list().await?;
+        let added = operator.add(&host).await?;
+        operator.act(&host, MachineAction::Join(added)).await;
+        let mut client = context.client(MEMBERS, host.machine);
+        let list = pb::MemberListRequest { linearizable: true };
+        while !matches!(client.call(list).await, Outcome::Ok(_)) {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        Some(())
+    };
+    tokio::time::timeout(OBSERVER_TIMEOUT, serves).await == Ok(Some(()))
+}
+
 /// A machine and its current member.
 #[derive(Debug)]
 struct Host {
@@ -62,6 +90,7 @@ struct Host {
     /// The member's ID.
     id: u64,
     is_learner: bool,
+    is_observer: bool,
     /// Peer URLs for a new member on this machine.
     urls: Vec<String>,
 }
@@ -72,6 +101,7 @@ impl Host {
             machine: member.name.strip_prefix('m')?.parse().ok()?,
             id: member.id,
             is_learner: member.is_learner,
+            is_observer: member.is_observer,
             urls: member.peer_ur_ls.clone(),
         })
     }
@@ -198,16 +228,16 @@ impl Operator {
         false
     }
 
-    /// Adds a replacement for a removed member. Returns `None` on timeout.
+    /// Adds a member for a machine that has none. Returns `None` on timeout.
     async fn add(&mut self, place: &Host) -> Option<pb::MemberAddResponse> {
-        let mut is_learner = self.rng.random_bool(0.4);
+        let mut is_learner = place.is_observer || self.rng.random_bool(0.4);
         // After a lost response, the member may exist already or appear at any time.
         let mut may_be_there = false;
         while self.goes_on() {
             let request = pb::MemberAddRequest {
                 peer_ur_ls: place.urls.clone(),
                 is_learner,
-                is_observer: false,
+                is_observer: place.is_observer,
             };
             match self.ask(request).await {
                 Outcome::Ok(Answer::MemberAdd(added)) => return Some(added),

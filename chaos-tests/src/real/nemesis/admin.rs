@@ -154,7 +154,7 @@ fn nothing_to_heal(injection: &Injection) -> FaultResult {
 async fn leader_and_successor(injection: &mut Injection) -> FaultResult<(Member, Member)> {
     let leader = injection.aim(Target::Leader).await?[0];
     let mut others = injection.everybody();
-    others.retain(|member| *member != leader);
+    others.retain(|member| *member != leader && *member <= injection.cluster().voters);
     others.shuffle(&mut injection.rng);
     match others.first() {
         Some(successor) => Ok((leader, *successor)),
