@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use baton_client::Client;
+use baton_client::{Client, Options};
 use baton_recipes::Session;
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -12,7 +12,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::server_pool::run_test;
-use crate::support::{Server, baton};
+use crate::support::{Server, baton, test_timeout};
 
 /// Long names make one more copy of the member list stand out.
 const NAME_BYTES: usize = 100;
@@ -28,7 +28,13 @@ async fn forward(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, bytes: &AtomicUs
 /// Returns a client of `address`, and the number of bytes that it has sent and received.
 async fn metered_client(address: &str) -> (Client, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = Client::new([listener.local_addr().unwrap().to_string()]).unwrap();
+    // The relay serves one connection, which the client would abandon after a timeout.
+    let options = Options {
+        request_timeout: test_timeout(),
+        ..Options::default()
+    };
+    let client =
+        Client::with_options([listener.local_addr().unwrap().to_string()], options).unwrap();
     let mut server = TcpStream::connect(address).await.unwrap();
     let bytes = Arc::<AtomicUsize>::default();
     let total = bytes.clone();
