@@ -57,6 +57,7 @@ pub(crate) struct Method {
     pub is_urgent: bool,
     pub is_long_poll: bool,
     pub is_batchable: bool,
+    pub is_essential: bool,
 }
 
 /// The properties of an RPC whose request is a `T`.
@@ -85,6 +86,7 @@ impl<T> Row<T> {
                 is_urgent: false,
                 is_long_poll: false,
                 is_batchable: false,
+                is_essential: false,
             },
             skips_admission: false,
             requires_leader: false,
@@ -112,14 +114,20 @@ impl<T> Row<T> {
         self
     }
 
+    /// May keep or end a hold, so it is served even on a connection for which the member has no room.
+    pub(super) const fn essential(mut self) -> Self {
+        self.method.is_essential = true;
+        self
+    }
+
     /// Every request has [`Priority::Renewal`].
     pub(super) const fn renewal(self) -> Self {
-        self.priority(|_| Some(Priority::Renewal))
+        self.essential().priority(|_| Some(Priority::Renewal))
     }
 
     /// Every request has [`Priority::Release`].
     pub(super) const fn release(self) -> Self {
-        self.priority(|_| Some(Priority::Release))
+        self.essential().priority(|_| Some(Priority::Release))
     }
 
     /// Every request has [`Priority::Acquire`].

@@ -170,7 +170,7 @@ table! {
         // Job queues
         PushJob(pb::PushJobRequest): KeyPermissions, batchable, deduplicated, limits(field_limits::push_job);
         PushJobs(pb::PushJobsRequest): KeyPermissions, deduplicated, limits(field_limits::push_jobs);
-        NextJobs(pb::NextJobsRequest): KeyPermissions, priority(classify::next_jobs), long_poll, deduplicated,
+        NextJobs(pb::NextJobsRequest): KeyPermissions, priority(classify::next_jobs), essential, long_poll, deduplicated,
             fingerprint(classify::next_jobs_fingerprint), limits(field_limits::next_jobs), in_session(|it| it.session);
         TakeJobs(pb::TakeJobsRequest): KeyPermissions, long_poll, deduplicated, limits(field_limits::take_jobs),
             in_session(|it| it.session);
@@ -244,7 +244,7 @@ table! {
             in_session(|it| it.session);
         Acquire(pb::AcquireRequest): KeyPermissions, batchable, in_session(|it| it.session);
         ReleaseHold(pb::ReleaseHoldRequest): KeyPermissions, batchable, release, accepts_expired_token, in_session(|it| it.session);
-        Hold(pb::HoldRequest): KeyPermissions, priority(classify::hold), urgent, in_session(|it| it.session);
+        Hold(pb::HoldRequest): KeyPermissions, priority(classify::hold), essential, urgent, in_session(|it| it.session);
 
         // Shard groups
         SetShardGroup(pb::SetShardGroupRequest): KeyPermissions, replayed;

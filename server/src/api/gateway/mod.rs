@@ -119,7 +119,7 @@ impl Gateway {
         }
         let is_stream = method.is_server_streaming();
         let mut warnings = Warnings::default();
-        let mut answer = match self.answers(method, &request, body, &mut warnings).await {
+        let mut answer = match self.answers(method, request, body, &mut warnings).await {
             Ok(answers) if is_stream => answers.into_lines(),
             Ok(answers) => answers.into_unary(),
             Err(refusal) => refusal.into_response(is_stream),
@@ -147,12 +147,14 @@ impl Gateway {
     async fn answers(
         &self,
         method: &MethodDescriptor,
-        request: &http::request::Parts,
+        request: http::request::Parts,
         body: RequestBody,
         warnings: &mut Warnings,
     ) -> Result<Responses, CallError> {
         let metadata = metadata(&request.headers)?;
         let validation = Validation::of(&request.uri)?;
+        // The head shares an 8 KiB read buffer, which a waiting call should not keep allocated.
+        drop(request);
         // Only etcd's API has request streams, so these need no field validation.
         if method.is_client_streaming() {
             let kind = method.input();
@@ -286,8 +288,11 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
                 .into_iter()
                 .find(|passed| passed == name),
         };
-        if let Some(name) = name {
-            metadata.append(name, value.clone());
+        // A clone would share the connection's read buffer.
+        if let Some(name) = name
+            && let Ok(value) = HeaderValue::from_bytes(value.as_bytes())
+        {
+            metadata.append(name, value);
         }
     }
     if let Some(timeout) = metadata.get(TIMEOUT) {

@@ -6,7 +6,7 @@
 //! Near the limit, each new connection evicts the oldest pending TLS handshake, and accepting pauses until that has closed;
 //! silent connections therefore cannot lock clients out. Without pending handshakes, the longest-idle connection is evicted,
 //! and its client reconnects on demand. If none is idle, new clients are rejected except for health checks and metrics, because
-//! restarting the member would not help, and for the renewals and releases of sessions.
+//! restarting the member would not help, and for renewals and releases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -177,6 +177,10 @@ impl ConnectionLimiter {
         }
         let is_monitoring_only = is_out_of_memory || is_client && in_use >= clients_end;
         let pages_end = clients_end + (end - clients_end) / 2;
+        let reserve = match in_use >= clients_end {
+            true => pages_end - clients_end,
+            false => memory::scaled(MONITORING_MAX),
+        };
         if in_use >= if is_client { pages_end } else { end }
             || is_monitoring_only && table.monitoring_only >= memory::scaled(MONITORING_MAX)
         {
@@ -202,6 +206,7 @@ impl ConnectionLimiter {
             limiter: self.clone(),
             id,
             connection,
+            serves_essential_calls: table.monitoring_only <= reserve / 2,
         })
     }
 
@@ -324,6 +329,9 @@ pub(super) struct Slot {
     limiter: ConnectionLimiter,
     id: u64,
     connection: Arc<Connection>,
+    /// Whether a monitoring-only connection may also renew and release. Only half of them may, because some of these calls are
+    /// streams, which would crowd out health checks.
+    pub(super) serves_essential_calls: bool,
 }
 
 impl Slot {

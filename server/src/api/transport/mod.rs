@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use baton_proto::HTTP_PATHS;
 use baton_proto::v1::error::Reason;
 use bytes::Bytes;
 use futures_util::future::{Either, FutureExt, ready};
@@ -50,6 +51,7 @@ use crate::base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
 use crate::config::Config;
 use crate::core::overload::Reservation;
 use crate::rpc::reason::with_reason;
+use crate::rpc::table;
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
 
@@ -391,7 +393,10 @@ where
         }
         let ack_timeout = ack_timeout.clone();
         let call = slot.begin_call();
-        let response = match slot.is_monitoring_only() && !is_essential(&request) {
+        let is_refused = slot.is_monitoring_only()
+            && !is_for_monitoring(&request)
+            && !(slot.serves_essential_calls && is_essential(request.uri().path()));
+        let response = match is_refused {
             true => Either::Left(ready(refuse(&request))),
             false => Either::Right(respond(protocols, &handlers, route, request)),
         };
@@ -509,17 +514,19 @@ fn is_grpc(request: &Request<Incoming>) -> bool {
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Whether a monitoring-only connection may make this request: a gRPC health check, a GET without an upgrade, or a call
-/// without which a session would lose its holds or keep them too long.
-fn is_essential(request: &Request<Incoming>) -> bool {
+/// Whether a monitoring-only connection may make this request: a gRPC health check, or a GET without an upgrade.
+fn is_for_monitoring(request: &Request<Incoming>) -> bool {
     if is_grpc(request) {
         return request.uri().path() == "/grpc.health.v1.Health/Check";
     }
-    let is_of_session = matches!(
-        request.uri().path().strip_prefix("/v1/session/"),
-        Some("renew" | "release" | "release/batch" | "close")
-    );
-    (is_of_session || request.method() == Method::GET) && !request.headers().contains_key(UPGRADE)
+    request.method() == Method::GET && !request.headers().contains_key(UPGRADE)
+}
+
+/// Whether the RPC at a gRPC or HTTP path may keep or end a hold.
+fn is_essential(path: &str) -> bool {
+    let path = path.strip_suffix("/batch").unwrap_or(path);
+    let rpc = HTTP_PATHS.iter().find(|(http, _)| *http == path);
+    table::method_at(rpc.map_or(path, |(_, rpc)| *rpc)).is_essential
 }
 
 /// A response body. The call counts as in progress until the body is dropped.

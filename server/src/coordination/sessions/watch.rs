@@ -50,7 +50,7 @@ pub(crate) async fn watch(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::WatchSessionRequest,
-    responses: &Responses<pb::WatchSessionResponse>,
+    responses: &Responses<Box<pb::WatchSessionResponse>>,
 ) -> Result<(), RpcError> {
     let (core, lease) = (coordinator.core(), check_session(request.session)?);
     // Brief steps are boxed here and below, so that an idle stream reserves no space for them.
@@ -125,6 +125,11 @@ impl<'a> Watch<'a> {
     }
 
     fn track(&self, record: Option<KeyValue>) -> Result<Option<Tracked<'a>>, RpcError> {
+        // The hold's keys are slices of the value, and must not keep the larger buffer of a read allocated.
+        let record = record.map(|record| KeyValue {
+            value: Bytes::copy_from_slice(&record.value),
+            ..record
+        });
         let Some(hold) = record.as_ref().and_then(StoredHold::parse) else {
             return Ok(None);
         };
@@ -142,15 +147,19 @@ impl<'a> Watch<'a> {
         holds: Vec<(Tracked<'a>, pb::HoldStatus)>,
         mut events: Events,
     ) -> Result<Infallible, RpcError> {
-        let follow = |(hold, known)| self.follow(hold, Some(known));
-        let mut following: FuturesUnordered<_> = holds.into_iter().map(follow).collect();
+        // Even an empty `FuturesUnordered` allocates space for one future.
+        let follow = |hold, known| Box::pin(self.follow(hold, known));
+        let existing = holds
+            .into_iter()
+            .map(|(hold, known)| follow(hold, Some(known)));
+        let mut following: FuturesUnordered<_> = existing.collect();
         loop {
             tokio::select! {
                 biased;
                 Some(followed) = following.next() => followed?,
                 () = events.ready() => {
                     for record in Box::pin(self.new_records(&mut events)).await? {
-                        following.extend(self.track(Some(record))?.map(|it| self.follow(it, None)));
+                        following.extend(self.track(Some(record))?.map(|it| follow(it, None)));
                     }
                 }
             }
@@ -204,13 +213,22 @@ impl<'a> Watch<'a> {
     }
 
     /// Sends the outbox and keepalives until the client disconnects.
-    async fn send(&self, responses: &Responses<pb::WatchSessionResponse>, keepalive: Duration) {
+    async fn send(
+        &self,
+        responses: &Responses<Box<pb::WatchSessionResponse>>,
+        keepalive: Duration,
+    ) {
         let mut keepalive_at = Instant::now();
         while let Ok(permit) = responses.reserve().await {
             let holds: Vec<_> = {
                 let mut outbox = self.outbox.lock();
                 let statuses = std::iter::from_fn(|| Some(outbox.pop_first()?.1));
-                statuses.take(BATCH_MAX).collect()
+                let holds = statuses.take(BATCH_MAX).collect();
+                if outbox.is_empty() {
+                    // Frees the last node.
+                    outbox.clear();
+                }
+                holds
             };
             let claims = (Instant::now() >= keepalive_at).then(|| {
                 keepalive_at = next_keepalive(keepalive);
@@ -225,7 +243,7 @@ impl<'a> Watch<'a> {
                 }
                 continue;
             }
-            permit.send(Ok(pb::WatchSessionResponse { holds, claims }));
+            permit.send(Ok(Box::new(pb::WatchSessionResponse { holds, claims })));
         }
     }
 

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use crate::baton;
 use crate::file_descriptors::{limited, silent_connections};
 use crate::support::http::{http1, metrics, post, until_metric, value};
-use crate::support::{start_cluster, until, until_logged};
+use crate::support::{renew, start_cluster, until, until_logged};
 
 async fn call(member: &Member, path: &str, body: &Value) -> Value {
     let page = post(member, path, "", &body.to_string()).await;
@@ -101,5 +101,7 @@ async fn without_memory_for_connections_renewals_and_health_checks_are_still_ser
     }
     let renewal = post(member, "/v1/session/renew", "", &session.to_string()).await;
     assert_eq!(renewal.status, 200, "{renewal:?}");
+    let lease = session["session"].as_str().unwrap().parse().unwrap();
+    renew(&member.client(), lease).await;
     assert_eq!(http1(member, "GET", "/health").await.status, 200);
 }

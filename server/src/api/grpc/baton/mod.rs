@@ -155,7 +155,7 @@ dispatch::service! {
     raw open_session(OpenSession) -> pb::OpenSessionResponse = sessions::open;
     raw renew_session(RenewSession) -> pb::RenewSessionResponse = sessions::renew;
     unary close_session(CloseSession) -> pb::CloseSessionResponse = coordination::sessions::close;
-    stream watch_session(WatchSession) -> Stream<pb::WatchSessionResponse> as WatchSessionStream = sessions::watch;
+    stream watch_session(WatchSession) -> sessions::WatchStream as WatchSessionStream = sessions::watch;
     unary acquire(Acquire) -> pb::HoldStatus = coordination::sessions::acquire;
     unary release_hold(ReleaseHold) -> pb::ReleaseHoldResponse = coordination::sessions::release;
     raw hold(Hold) -> Stream<pb::HoldResponse> as HoldStream = sessions::hold;

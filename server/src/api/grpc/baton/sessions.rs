@@ -2,8 +2,9 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
 use super::stream::{Call, RESPONSE_BUFFER, Streamed, serve};
 use crate::base::ack_timeout::AckTimeout;
@@ -34,13 +35,17 @@ pub(super) async fn renew(
     Ok(Response::new(response))
 }
 
+pub(super) type WatchStream = BoxStream<'static, Result<pb::WatchSessionResponse, Status>>;
+
 pub(super) fn watch(
     call: Call,
     request: pb::WatchSessionRequest,
-) -> Streamed<pb::WatchSessionResponse> {
-    serve!(call, |coordinator, caller, responses| {
+) -> Result<Response<WatchStream>, RpcError> {
+    // The responses are boxed, because a channel soon has space for 64 of them, whatever its capacity.
+    let boxed: Streamed<Box<_>> = serve!(call, |coordinator, caller, responses| {
         sessions::watch(coordinator, caller, request, responses)
-    })
+    });
+    Ok(boxed?.map(|responses| responses.map_ok(|it| *it).boxed()))
 }
 
 pub(super) async fn hold(
@@ -48,7 +53,10 @@ pub(super) async fn hold(
     caller: Caller,
     request: Request<pb::HoldRequest>,
 ) -> Streamed<pb::HoldResponse> {
-    super::stream::admit()?;
+    // Refusing to resume a hold could end it.
+    if request.get_ref().fencing_token == 0 {
+        super::stream::admit()?;
+    }
     let requires_leader = metadata::requires_leader(request.metadata());
     let end = metadata::stream_end(coordinator.core().clone(), requires_leader);
     // A separate task, so that the lease is revoked again if the call is cancelled during the grant.
