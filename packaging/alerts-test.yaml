@@ -72,6 +72,8 @@ tests:
       - { series: 'baton_certificate_days_left{job="baton", instance="b"}', values: 15x15 }
       - { series: 'baton_tls_files_unusable{job="baton", instance="a"}', values: 1x15 }
       - { series: 'baton_tls_files_unusable{job="baton", instance="b"}', values: 0x15 }
+      - { series: 'baton_sessions_refused_total{job="baton", instance="a"}', values: 0+1x15 }
+      - { series: 'baton_sessions_refused_total{job="baton", instance="b"}', values: 7x15 }
       - { series: 'baton_connections_refused_total{job="baton", instance="a"}', values: 0+1x15 }
       - { series: 'baton_connections_refused_total{job="baton", instance="b"}', values: 7x15 }
       - { series: 'baton_lock_cleanup_failures_total{job="baton", instance="a"}', values: 0+1x15 }
@@ -88,6 +90,7 @@ tests:
           - { labels: '{alertname="BatonKeysFillMemory"}', value: 1 }
           - { labels: '{alertname="BatonCertificateEnds"}', value: 1 }
           - { labels: '{alertname="BatonCertificateNotUsable"}', value: 1 }
+          - { labels: '{alertname="BatonSessionsRefused"}', value: 1 }
           - { labels: '{alertname="BatonConnectionsRefused"}', value: 1 }
           - { labels: '{alertname="BatonLocksNotCleared"}', value: 1 }
 

@@ -112,12 +112,19 @@ groups:
           summary: "{{ $labels.instance }} cannot load its new TLS files"
           description: "The previous certificate stays in use until it expires. The server log has the reason."
 
+      - alert: BatonSessionsRefused
+        expr: increase(baton_sessions_refused_total{job="baton"}[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses new sessions because it is running out of memory or file descriptors"
+          description: "Raise the limit that `batonctl status` names, or add members."
+
       - alert: BatonConnectionsRefused
         expr: increase(baton_connections_refused_total{job="baton"}[5m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses connections because it has run out of file descriptors"
-          description: "Raise LimitNOFILE, or find the clients that leave connections open."
+          summary: "{{ $labels.instance }} refuses connections because it has run out of memory or file descriptors"
+          description: "Raise the memory limit or LimitNOFILE, or find the clients that leave connections open."
 
       - alert: BatonLocksNotCleared
         expr: increase(baton_lock_cleanup_failures_total{job="baton"}[15m]) > 0
