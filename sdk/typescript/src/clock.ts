@@ -1,4 +1,4 @@
-// Monotonic clocks. The wall clock is never used.
+// Monotonic clocks. No duration is taken from the wall clock.
 
 import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
@@ -10,9 +10,17 @@ export function now(): number {
 
 const HAS_BOOT_CLOCK = process.platform === "linux";
 
+/** The latest reading of the uptime, which takes three system calls and has a resolution of 10 ms. */
+let cached = { sinceBoot: 0, at: -Infinity, wallTime: 0 };
+
 /** On Linux, `now` stops while the system is suspended, and the uptime does not. Elsewhere, the uptime may follow the wall clock. */
 function sinceBoot(): number {
-  return HAS_BOOT_CLOCK ? uptime() * 1000 : now();
+  if (!HAS_BOOT_CLOCK) return now();
+  const at = now();
+  const wallTime = Date.now();
+  // A suspend advances the wall clock, so it always invalidates the cache.
+  if (at - cached.at >= 1 || wallTime !== cached.wallTime) cached = { sinceBoot: uptime() * 1000, at, wallTime };
+  return cached.sinceBoot;
 }
 
 /** Measures elapsed time including system suspend, for deadlines on which safety depends. */

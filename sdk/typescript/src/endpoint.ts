@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
-import type { Socket } from "node:net";
+import { isIP, type Socket } from "node:net";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { urlToHttpOptions } from "node:url";
 
@@ -77,6 +77,8 @@ export class Endpoint {
   /** Description of the latest failure, until a call succeeds. */
   lastFailure: string | undefined;
   readonly #tls: TlsSettings | undefined;
+  /** Given a URL as well as options, `https.request` of Node.js 20.5 ignores `path`. */
+  readonly #target: http.RequestOptions;
   readonly #agent: http.Agent;
   readonly #renewalAgent: http.Agent;
   readonly #addresses: Addresses;
@@ -89,6 +91,7 @@ export class Endpoint {
     tls: TlsSettings,
     order: EndpointOrder,
   ) {
+    this.#target = urlToHttpOptions(url);
     this.#addresses = new Addresses(order);
     this.#tls = url.protocol === "https:" ? tls : undefined;
     const Agent = this.#tls ? https.Agent : http.Agent;
@@ -100,8 +103,7 @@ export class Endpoint {
   }
 
   send(request: Request): Exchange {
-    // Given a URL as well as options, `https.request` of Node.js 20.5 ignores `path`.
-    const { hostname, port } = urlToHttpOptions(this.url);
+    const { hostname, port } = this.#target;
     const size = Buffer.byteLength(request.body);
     const expectation = size > LARGE_BODY ? { "Content-Length": size, Expect: "100-continue" } : {};
     const options = {
@@ -111,11 +113,11 @@ export class Endpoint {
       method: "POST",
       path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
       agent: !request.isProbe && (request.isRenewal ? this.#renewalAgent : this.#agent),
-      headers: { ...request.headers, "Content-Type": "application/json", ...expectation },
+      headers: { "Content-Type": "application/json", ...request.headers, ...expectation },
     };
     if (!this.#tls) return new Exchange(http.request(options), request, "connect");
     this.#context ??= loadContext(this.#tls);
-    const secure = { ...options, secureContext: this.#context, rejectUnauthorized: !this.#tls.skipVerify };
+    const secure = { secureContext: this.#context, rejectUnauthorized: !this.#tls.skipVerify, ...options };
     return new Exchange(https.request(secure), request, "secureConnect");
   }
 
@@ -226,6 +228,12 @@ export class Exchange {
     this.#unsubscribe = onAbort(request.signals, () => this.cancel());
   }
 
+  /** Whether the connection reached another member than it tried first. An address of the other family may be the same member. */
+  get hasFallenBack(): boolean {
+    const [tried = "", reached] = this.addresses;
+    return reached !== undefined && isIP(tried) === isIP(reached);
+  }
+
   /** The HTTP status, or 0 without a response. */
   get status(): number {
     return this.#incoming?.statusCode ?? 0;
@@ -277,9 +285,7 @@ export class Exchange {
   }
 
   async #whole(incoming: http.IncomingMessage): Promise<object> {
-    let body = "";
-    for await (const chunk of incoming as AsyncIterable<string>) body += chunk;
-    const message = parse(body);
+    const message = parse(await readBody(incoming));
     if (incoming.statusCode === 200 && message) return message;
     const details = isObject(message?.error) ? message.error : message;
     const refusal = refusalIn(message);
@@ -317,6 +323,19 @@ export class Exchange {
     const isStale = this.#outgoing.reusedSocket && !this.#incoming;
     return this.#failure ?? new Failure(isStale ? "stale" : "broken", this.#isConnected, messageOf(error).trim());
   }
+}
+
+/** Uses events, which cost much less than an async iterator. */
+function readBody(incoming: http.IncomingMessage): Promise<string> {
+  return new Promise((resolve, reject) => {
+    let body = "";
+    const onClose = (): void => {
+      if (!incoming.readableEnded) reject(new Error("the response was cut off"));
+    };
+    if (incoming.destroyed) onClose();
+    incoming.on("data", (chunk: string) => (body += chunk)).on("end", () => resolve(body));
+    incoming.on("error", reject).on("close", onClose);
+  });
 }
 
 function parse(text: string): Record<string, unknown> | undefined {

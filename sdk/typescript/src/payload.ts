@@ -8,6 +8,8 @@ import * as wire from "./wire.js";
 /** How a queue converts payloads and outputs: any JSON value, a string, or a `Uint8Array`. */
 export type Encoding = "json" | "text" | "bytes";
 
+const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
 /** @internal */
 export function encodePayload(payload: unknown, encoding: Encoding, field = "payload"): wire.Content {
   if (encoding === "json") return { text: toJson(payload, field) };
@@ -19,7 +21,7 @@ export function encodePayload(payload: unknown, encoding: Encoding, field = "pay
 export function decodePayload(bytes: Uint8Array, encoding: Encoding, owner: string, field = "payload"): unknown {
   if (encoding === "bytes") return bytes;
   try {
-    const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    const text = UTF8.decode(bytes);
     return encoding === "json" ? JSON.parse(text) : text;
   } catch (cause) {
     throw new Invalid(`the ${field} of ${owner} does not have the encoding "${encoding}": ${messageOf(cause)}`, { cause });

@@ -87,7 +87,6 @@ export function encodeJob(
   }
   if (middleware.length > 0) validate.attributes(headers, "headers from pushMiddleware");
   return {
-    ...encodePayload(job.payload, queue.encoding),
     priority: job.priority,
     delay_ms: job.delay,
     start_ms: job.startAt && Math.max(job.startAt.getTime(), 1),
@@ -97,6 +96,8 @@ export function encodeJob(
     attempts: job.attempts || undefined,
     time_limit_ms: job.timeLimit || undefined,
     headers: Object.keys(headers).length > 0 ? headers : undefined,
+    // V8 builds an object many times slower if fields follow a leading spread.
+    ...encodePayload(job.payload, queue.encoding),
   };
 }
 

@@ -109,7 +109,7 @@ export class Queue<T> {
   /** Enqueues a job, once even if the request is retried. */
   async push(payload: T, options: PushOptions = {}): Promise<Pushed> {
     validate.options(options, PUSH_RULES);
-    const job = this.#encode({ ...options, payload });
+    const job = this.#encode({ payload, ...options });
     await this.#checkOptions([job]);
     return toPushed(await this.#write("push", job));
   }

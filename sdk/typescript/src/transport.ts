@@ -37,7 +37,7 @@ export const POLL_WAIT = 20_000;
 export interface CallOptions {
   /** Time for all attempts. Default: the client's `commandTimeout`, plus `wait`. */
   timeout?: number;
-  /** How far a backlog of other calls may postpone the deadline, on the clock of `now`. Default: not at all. */
+  /** How far a backlog of other calls may postpone the deadline, on the clock of `now`. Default: without limit, unless `timeout` is set. */
   latest?: number;
   signals?: Signals;
   /** Makes the call a write, which the cluster deduplicates by this ID. */
@@ -88,7 +88,7 @@ function authorization(token: string | undefined): Record<string, string> {
 class Call {
   readonly timeouts = new Map<Endpoint, number>();
   readonly unsupported = new Set<Endpoint>();
-  /** When the call last began to wait for its turn. */
+  /** Start of the wait for its turn that has not postponed the deadline yet. */
   queued = Infinity;
   failures = 0;
   mayHaveEffect = false;
@@ -333,18 +333,23 @@ export class Transport {
     const outcome = await this.#attempt(batch);
     const { attempt, response } = outcome;
     if (response) return calls.map((_, index) => ({ attempt, ...resultAt(response, index) }));
-    if (!BATCH_REFUSALS.includes(attempt?.exchange.status ?? 0)) return calls.map(() => outcome);
+    if (!BATCH_REFUSALS.includes(attempt?.exchange.status ?? 0)) {
+      // Fails over before the next batch, and even if all callers have left.
+      if (attempt && outcome.error instanceof Failure && !this.closed.aborted) this.#onFailure(batch, attempt, outcome.error);
+      return calls.map(() => outcome);
+    }
     this.#unbatchedUntil = now() + UNBATCHED_PERIOD;
     // A proxy may have tried a member first.
     if (outcome.error instanceof Failure) for (const call of calls) call.noteDoubt();
     return calls.map(() => ({}));
   }
 
-  /** Returns a queued call's remaining time. A backlog that is being served is not an outage, so each response restarts its timeout. */
+  /** Returns a queued call's remaining time. A backlog that is being served is not an outage, so the wait for it does not count. */
   #postpone(call: Call): number {
+    const { timeout, latest = timeout === undefined ? Infinity : -Infinity } = call.options;
     if (this.#responded > call.queued) {
-      const restarted = Math.min(this.#responded + this.#settings.commandTimeout, call.options.latest ?? -Infinity);
-      call.deadline = Math.max(call.deadline, restarted);
+      call.deadline = Math.max(call.deadline, Math.min(call.deadline + this.#responded - call.queued, latest));
+      call.queued = this.#responded;
     }
     return call.remaining();
   }
@@ -561,9 +566,10 @@ export class Transport {
     if (!isServing) for (const { exchange } of left()) exchange.cancel();
   }
 
-  /** Returns whether the member at `address` serves calls. Never rejects. */
+  /** Returns whether the member at `address`, or else at the preferred address, serves calls. Never rejects. */
   async #probe(endpoint: Endpoint, address: string | undefined): Promise<boolean> {
     let exchange: Exchange | undefined;
+    let isServing = true;
     try {
       exchange = endpoint.send({
         ...PROBE,
@@ -578,15 +584,14 @@ export class Transport {
         signals: [this.closed],
       });
       await exchange.message();
-      return true;
     } catch (error) {
       // A refusal such as a missing permission comes from a working member.
-      if (error instanceof Refusal && !["UNAVAILABLE", "OUTCOME_UNKNOWN"].includes(error.reason)) return true;
-      if (exchange) endpoint.avoid(exchange);
-      return false;
-    } finally {
-      exchange?.close();
+      isServing = error instanceof Refusal && !["UNAVAILABLE", "OUTCOME_UNKNOWN"].includes(error.reason);
     }
+    if (!exchange) return false;
+    exchange.close();
+    if (!isServing) endpoint.avoid(exchange);
+    return isServing && !exchange.hasFallenBack;
   }
 
   #routeTo(index: number): Route {

@@ -273,7 +273,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const most = Math.min(this.#free, this.#batchMax);
     const done = this.#outbox.take();
     const acknowledge = done.map(({ item: { claim } }) => ({ id: claim.id, fencing_token: claim.token.toString() }));
-    const body = { ...this.#claimRequest(session, source, terms, most), acknowledge };
+    const body = { acknowledge, ...this.#claimRequest(session, source, terms, most) };
     // A stop does not cancel the call, because its response is the only record of what it has acknowledged and claimed.
     const until = done.length > 0 ? [] : [session.ended];
     const response = await this.#deliver(NEXT_PATH, body, until, { isOptional: true, isUrgent: true }).catch(() => undefined);
@@ -422,7 +422,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const signals = [...until, this.#graceOver.signal];
     while (!isAborted(signals)) {
       try {
-        return await transport.call(path, body, { ...options, requestId, timeout: Infinity, signals });
+        return await transport.call(path, body, { requestId, timeout: Infinity, signals, ...options });
       } catch (error) {
         if (!(error instanceof OutcomeUnknown) && error !== this.#graceOver.signal.reason) throw error;
         await sleep(RETRY_PAUSE, signals);

@@ -50,7 +50,8 @@ test(
   async (t) => {
     const lock = await (await connect(t)).locks.acquire(unique());
     const os = (await import("node:os")).default;
-    const resumed = os.uptime() + 60;
+    const [resumed, wallTime] = [os.uptime() + 60, Date.now() + 60_000];
+    t.mock.method(Date, "now", () => wallTime);
     t.mock.method(os, "uptime", () => resumed);
     assert.throws(() => lock.check(), { code: "RENEWAL_FAILED" });
   },
