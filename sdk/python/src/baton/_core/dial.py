@@ -101,6 +101,10 @@ class Dialer:
     def mark_failed(self, endpoint: Endpoint, address: Address) -> None:
         self._failed[endpoint][address] = now()
 
+    def has_skipped(self, endpoint: Endpoint, reached: Address) -> bool:
+        """Returns whether another member's address has failed. One of the other family may be the same member."""
+        return any(at > -math.inf and each[0] == reached[0] for each, at in self._failed[endpoint].items())
+
     def forget_failures(self, endpoint: Endpoint) -> None:
         self._failed[endpoint].clear()
 

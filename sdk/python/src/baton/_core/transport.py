@@ -515,7 +515,7 @@ class Transport:
                 return
 
     async def _probe(self, endpoint: Endpoint) -> bool:
-        """Returns whether an endpoint serves a linearizable read on a new connection."""
+        """Returns whether an endpoint's preferred address serves a linearizable read on a new connection."""
         body = {"key": wire.encode("key", "health"), "count_only": True}
         request, pool = Request("/v3/kv/range", body, _REQUIRE_LEADER, encoded=json.dumps(body).encode()), Pool(1)
         self._dialer.forget_failures(endpoint)
@@ -529,7 +529,7 @@ class Transport:
                 return False
         finally:
             pool.clear()
-        return True
+        return not (request.address and self._dialer.has_skipped(endpoint, request.address))
 
     def _drop_idle(self) -> None:
         for pool in (self._short, self._long, self._urgent):
