@@ -39,6 +39,10 @@ class Proxy:
         self._flowing.set()
         self._has_taken_effect: Callable[[], Awaitable[object]] | None = None
 
+    @property
+    def connections(self) -> int:
+        return len(self._links)
+
     def _bind(self) -> socket.socket:
         bound = socket.socket(proto=socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only if the protocol is explicit.
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -45,6 +45,27 @@ async def first_endpoint_silent(t: Trial) -> None:
     raise Failure("the first endpoint was never tried")
 
 
+@case(15, seconds=55)
+async def fails_back(t: Trial) -> None:
+    """A client returns to its preferred endpoint once that serves again, and keeps its hold."""
+    if t.language.grpc:
+        t.notes.append("stays at the endpoint that it failed over to")
+        return
+    first, second = t.closed_port(), t.closed_port(member=1)
+    await second.listen()
+    driver = await t.driver(ttl=t.ttl, via=[first.port, second.port])
+    work = await driver.hold(t.name("lock"))
+    await first.listen()
+
+    async def has_moved() -> bool:
+        return first.connections > 0 and second.connections == 0
+
+    await until("all connections to move to the first endpoint", has_moved)
+    await asyncio.sleep(t.ttl)
+    await work.expect_safe("one TTL after the failback")
+    await work.leave()
+
+
 @case(15, seconds=5)
 async def all_endpoints_down(t: Trial) -> None:
     """If every endpoint is down, the call fails with Unavailable, which names each of them."""
