@@ -1,6 +1,7 @@
 //! Per-call gRPC middleware: dispatch, metrics and deadline enforcement.
 
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use tower::BoxError;
 use super::header;
 use crate::api::grpc::{AuthInterceptor, Route};
 use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
+use crate::base::log_throttle::LogThrottle;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
 use crate::rpc::reason::{self, default_reason};
@@ -25,6 +27,9 @@ const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
 const UNIMPLEMENTED: &str = "12";
+
+/// Renewals are slow all at once, and a line for each would add to the overload.
+static SLOW_RENEWALS: LazyLock<LogThrottle<()>> = LazyLock::new(LogThrottle::default);
 
 /// Dispatches a call to its service.
 ///
@@ -273,6 +278,7 @@ impl Counted {
         call.finish(code);
         if let (Some(limit), Some(took)) = (self.slow_call, call.unary_time())
             && took > limit
+            && (!self.is_urgent || SLOW_RENEWALS.should_log(()))
         {
             tracing::warn!(
                 method = call.path(),
