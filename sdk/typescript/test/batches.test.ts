@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { Busy } from "baton-client";
 
-import { connect, drained, Gate, interceptOnce, mock, newQueue, post, reaches, unique, until, type Call } from "./support.js";
+import { connect, drained, interceptOnce, mock, newQueue, post, reaches, unique, until, type Call } from "./support.js";
 
 const PUSH_BATCH = "/v1/queue/push/batch";
 const range = (length: number): number[] => Array.from({ length }, (_, index) => index);
@@ -41,6 +41,13 @@ for (const [name, fault] of Object.entries(FAULTS)) {
     assert.equal((await queue.stats()).available, 10);
   });
 }
+
+test("a backlog of batches that are being served is not an outage", async (t) => {
+  // At this pace, the backlog lasts for 4 s.
+  const slow = await mock(t, (call) => setTimeout(() => call.reply(200, { results: range(64).map(() => ({ result: {} })) }), 500));
+  const queue = await newQueue(t, { endpoints: slow.endpoint, commandTimeout: 3000 });
+  await assert.doesNotReject(Promise.all(range(2000).map((payload) => queue.push(payload))));
+});
 
 test("the pushes of a batch without a response are OutcomeUnknown", async (t) => {
   const queue = await newQueue(t, { endpoints: (await mock(t, () => undefined)).endpoint, commandTimeout: 1000 });
@@ -96,12 +103,9 @@ test("a worker that stops during a claim with acknowledgements returns the claim
     if (acknowledges(call)) stop.abort();
     call.forward();
   });
-  const [queue, gate] = [await newQueue(t, { endpoints: proxy.endpoint }), new Gate()];
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
   await queue.pushMany(range(2).map((payload) => ({ payload })));
-  const worker = queue.work(() => gate.opened, { signal: stop.signal });
-  await reaches(queue, { claimed: 1 });
-  gate.open();
-  await worker.done;
+  await queue.work(() => reaches(queue, { claimed: 1 }), { signal: stop.signal }).done;
   const { available, claimed } = await queue.stats();
   assert.deepEqual([available, claimed], [1, 0]);
 });

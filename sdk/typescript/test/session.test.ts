@@ -161,6 +161,7 @@ for (const [timeout, outcomes] of [
     // At this pace, 200 requests take the connection pool more than 6 s.
     const fake = await mock(t, (call) => {
       if (call.path === ACQUIRE) setTimeout(() => call.reply(200, { state: "HELD", fencing_token: "1" }), 500);
+      else if (call.path.endsWith("/batch")) call.reply(404, "Not Found");
       else if (call.path === WATCH) call.refuse("OVERLOADED");
       else call.reply(200, { session: "1", ttl_ms: 600_000, safe_ms: 600_000 });
     });
@@ -176,13 +177,14 @@ for (const [timeout, outcomes] of [
 }
 
 test("an acquisition that was never sent is not released", async (t) => {
-  const proxy = await mock(t, (call) => call.path === ACQUIRE || call.forward());
+  const proxy = await mock(t, (call) => call.path.startsWith(ACQUIRE) || call.forward());
   const [{ locks }, controller] = [await connect(t, { endpoints: proxy.endpoint, commandTimeout: 60_000 }), new AbortController()];
-  const results = Promise.allSettled(Array.from({ length: 200 }, () => locks.acquire(unique(), { signal: controller.signal })));
+  const results = Promise.allSettled(Array.from({ length: 600 }, () => locks.acquire(unique(), { signal: controller.signal })));
   await until(() => proxy.calls.some((call) => call.path === ACQUIRE));
   controller.abort();
   await results;
-  assert.ok(proxy.calls.filter((call) => call.path === RELEASE).length < 200);
+  const released = proxy.calls.filter(({ path }) => path.startsWith(RELEASE)).flatMap(({ body }) => body.calls ?? body);
+  assert.ok(released.length < 600);
 });
 
 test("an acquisition that arrives after its cancellation has no effect", async (t) => {
