@@ -9,7 +9,7 @@ from support import Proxy, Seen, eventually, refusal
 import baton
 
 NEXT, ACKNOWLEDGE = "/v1/queue/next", "/v1/queue/acknowledge"
-EMPTY = baton.QueueStats(0, 0, 0, 0, 0, 0)
+IDLE = baton.QueueStats(0, 0, 0, 0, 0, idle_workers=1)
 
 
 def intercept(proxy: Proxy, rule: Callable[[Seen], bytes | None]) -> None:
@@ -24,7 +24,7 @@ def work_off(proxy: Proxy, name: str, handler: Callable[[baton.Job], object] = r
         jobs = client.queue(name)
         jobs.push_many(["a", "b"])
         with jobs.worker(handler, on_error=errors.append):
-            eventually(lambda: jobs.stats() == EMPTY)
+            eventually(lambda: jobs.stats() == IDLE)
     return errors
 
 
