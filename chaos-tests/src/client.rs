@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 pub use self::dial::{Connection, Dial, ROOT, SHED, Stream, Tokens, Users, password_of, tcp};
 use crate::history::{
-    Answer, CallerId, Error, Member, Operation, Outcome, Record, Recorder, Request,
+    CallerId, Error, Member, Operation, Outcome, Record, Recorder, Request, Response,
 };
 
 /// Error message of a call that timed out.
@@ -147,10 +147,10 @@ impl Client {
                 }),
             }),
         };
-        let answer =
-            tokio::time::timeout(call_timeout, answer(self.channel.clone(), request)).await;
-        let outcome = match answer {
-            Ok(Ok(answer)) => Outcome::Ok(answer),
+        let response =
+            tokio::time::timeout(call_timeout, dispatch(self.channel.clone(), request)).await;
+        let outcome = match response {
+            Ok(Ok(response)) => Outcome::Ok(response),
             Ok(Err(status)) if is_definite_failure(&status) => Outcome::Failed((&status).into()),
             Ok(Err(status)) => Outcome::Unknown((&status).into()),
             Err(_) => Outcome::Unknown(Error {
@@ -253,14 +253,14 @@ fn refused_before_it_was_sent(status: &Status) -> bool {
     false
 }
 
-async fn answer(channel: Connection, request: Request) -> Result<Answer, Status> {
+async fn dispatch(channel: Connection, request: Request) -> Result<Response, Status> {
     macro_rules! unary {
-        ($client:ident.$method:ident($request:expr) as $answer:ident) => {
+        ($client:ident.$method:ident($request:expr) as $response:ident) => {
             $client::new(channel)
                 .max_decoding_message_size(usize::MAX)
                 .$method($request)
                 .await
-                .map(|answer| Answer::$answer(answer.into_inner()))
+                .map(|response| Response::$response(response.into_inner()))
         };
     }
     match request {
@@ -271,7 +271,7 @@ async fn answer(channel: Connection, request: Request) -> Result<Answer, Status>
         Request::Compact(r) => unary!(KvClient.compact(r) as Compact),
         Request::LeaseGrant(r) => unary!(LeaseClient.lease_grant(r) as LeaseGrant),
         Request::LeaseRevoke(r) => unary!(LeaseClient.lease_revoke(r) as LeaseRevoke),
-        Request::LeaseKeepAlive(r) => keep_alive(channel, r).await.map(Answer::LeaseKeepAlive),
+        Request::LeaseKeepAlive(r) => keep_alive(channel, r).await.map(Response::LeaseKeepAlive),
         Request::LeaseTimeToLive(r) => unary!(LeaseClient.lease_time_to_live(r) as LeaseTimeToLive),
         Request::LeaseLeases(r) => unary!(LeaseClient.lease_leases(r) as LeaseLeases),
         Request::Lock(r) => unary!(LockClient.lock(r) as Lock),
@@ -320,11 +320,11 @@ async fn keep_alive(
     request: pb::LeaseKeepAliveRequest,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
     let requests = tokio_stream::once(request);
-    let mut answers = LeaseClient::new(channel)
+    let mut responses = LeaseClient::new(channel)
         .lease_keep_alive(requests)
         .await?
         .into_inner();
-    answers
+    responses
         .message()
         .await?
         .ok_or_else(|| Status::unavailable("the stream ended without a response"))

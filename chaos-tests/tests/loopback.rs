@@ -10,7 +10,7 @@ use baton_test_cluster::process::{Cluster, Program};
 use baton_test_cluster::programs::{baton, etcd};
 use chaos_tests::check::{self, watch};
 use chaos_tests::client::{Client, Dial, tcp};
-use chaos_tests::history::{Answer, History, MemberEvent, MemberStep, Outcome, Record, Recorder};
+use chaos_tests::history::{History, MemberEvent, MemberStep, Outcome, Record, Recorder, Response};
 use chaos_tests::plan::{Load, Workload};
 use chaos_tests::real::cluster::record_stalls;
 use chaos_tests::verdict::Judgement;
@@ -92,7 +92,7 @@ async fn poll_status(context: Context) {
         .collect();
     loop {
         for client in &mut clients {
-            let Outcome::Ok(Answer::Status(status)) = client.call(pb::StatusRequest {}).await
+            let Outcome::Ok(Response::Status(status)) = client.call(pb::StatusRequest {}).await
             else {
                 continue;
             };

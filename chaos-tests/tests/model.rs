@@ -73,7 +73,7 @@ async fn an_installed_etcd_answers_as_the_model_says() {
     let mut rng = seed::stream(seed, "model");
     let mut model = Model::new();
     let mut draw = Draw::new("model".into());
-    let (mut answered, mut refused) = (0, 0);
+    let (mut succeeded, mut refused) = (0, 0);
     for number in 0..requests {
         draw.on(&format!("model/{}/", number / 300), 5);
         let mut request = draw.next(&mut rng);
@@ -83,20 +83,20 @@ async fn an_installed_etcd_answers_as_the_model_says() {
         let mut draft = model.draft(model.revision());
         let evaluated = effects::evaluate(&request, &mut draft).expect("a request on keys");
         match (evaluated, outcome) {
-            (Ok(expected), Outcome::Ok(answer)) => {
+            (Ok(expected), Outcome::Ok(response)) => {
                 let changes = draft.into_changes();
                 if !changes.is_empty() {
                     model.push(changes);
                 }
                 assert_eq!(
                     (
-                        response_match::answer(&request, &expected, &answer),
-                        answer.header().revision
+                        response_match::compare_response(&request, &expected, &response),
+                        response.header().revision
                     ),
                     (Ok(()), model.revision()),
                     "request {number} of seed {seed}: {request:?}"
                 );
-                answered += 1;
+                succeeded += 1;
             }
             (Err(expected), Outcome::Failed(error)) if error.message == refusal(expected) => {
                 refused += 1;
@@ -107,7 +107,7 @@ async fn an_installed_etcd_answers_as_the_model_says() {
         }
     }
     assert!(
-        answered > requests / 2 && refused > 0,
-        "{answered} requests answered and {refused} refused"
+        succeeded > requests / 2 && refused > 0,
+        "{succeeded} requests answered and {refused} refused"
     );
 }

@@ -91,7 +91,7 @@ impl Core {
             let sent = Instant::now();
             let status = match within(attempt_deadline, send(via)).await {
                 Some(Ok(response)) => {
-                    endpoint.answered();
+                    endpoint.record_response();
                     self.endpoints.prefer(&endpoint);
                     return Ok(response.into_inner());
                 }
@@ -114,7 +114,7 @@ impl Core {
             let text = || format!("{}: {}", endpoint.address, status.message());
             match retry::next(policy.effect, failure) {
                 Next::Refuse => {
-                    endpoint.answered();
+                    endpoint.record_response();
                     self.endpoints.prefer(&endpoint);
                     return Err(refused(&status, unknown_outcome));
                 }

@@ -141,7 +141,7 @@ impl Endpoint {
     }
 
     /// Records a response, which resets the backoff.
-    pub(crate) fn answered(&self) {
+    pub(crate) fn record_response(&self) {
         let mut state = self.state.lock();
         state.failures = 0;
         state.backoff_until = None;

@@ -47,8 +47,8 @@ impl Client {
     pub async fn guards(&self) -> Result<Vec<v1::Guard>, Error> {
         let request = v1::ListGuardsRequest {};
         let policy = self.policy(Rpc::Guards);
-        let answer = call!(self, policy, BatonClient.list_guards(request))?;
-        Ok(answer.guards)
+        let response = call!(self, policy, BatonClient.list_guards(request))?;
+        Ok(response.guards)
     }
 
     /// Enables the hold history, which records lock holders and election leaders and retains the last `count` finished holds. A

@@ -100,7 +100,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                 response = responses.next() => match response {
                     Ok(response) => {
                         last_response = Instant::now();
-                        endpoint.answered();
+                        endpoint.record_response();
                         core.endpoints.prefer(&endpoint);
                         settle(&mut pending, &response);
                     }

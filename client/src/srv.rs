@@ -89,13 +89,13 @@ impl Domain {
 
 async fn look_up(resolver: &StubResolver, name: &str, scheme: &str) -> io::Result<Vec<String>> {
     let name: Name<Vec<u8>> = name.parse().map_err(io::Error::other)?;
-    let answer = resolver.query((name, Rtype::SRV)).await?;
-    match answer.header().rcode() {
+    let response = resolver.query((name, Rtype::SRV)).await?;
+    match response.header().rcode() {
         Rcode::NOERROR => {}
         Rcode::NXDOMAIN => return Err(io::Error::other("no such name")),
         code => return Err(io::Error::other(format!("the DNS server returned {code}"))),
     }
-    let records = answer.answer().map_err(io::Error::other)?;
+    let records = response.answer().map_err(io::Error::other)?;
     let mut urls = Vec::new();
     for record in records.limit_to::<Srv<_>>() {
         let record = record.map_err(io::Error::other)?;

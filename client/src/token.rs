@@ -92,14 +92,15 @@ impl Token {
             password: credentials.password.clone(),
         };
         let mut client = AuthClient::new(via);
-        let answer = tokio::time::timeout(limit, client.authenticate(request)).await;
-        let status = match answer {
-            Ok(Ok(answer)) => {
-                let token = HeaderValue::try_from(answer.into_inner().token).map_err(|error| {
-                    TokenError::Unavailable(format!(
-                        "the server returned an invalid auth token: {error}"
-                    ))
-                })?;
+        let response = tokio::time::timeout(limit, client.authenticate(request)).await;
+        let status = match response {
+            Ok(Ok(response)) => {
+                let token =
+                    HeaderValue::try_from(response.into_inner().token).map_err(|error| {
+                        TokenError::Unavailable(format!(
+                            "the server returned an invalid auth token: {error}"
+                        ))
+                    })?;
                 *state = State::Known(token.clone());
                 return Ok(Some(token));
             }

@@ -511,7 +511,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                         Ok(response) => response,
                         Err(status) => break StreamEnd::Failed(status),
                     };
-                    endpoint.answered();
+                    endpoint.record_response();
                     if let Err(status) = hub.on_response(response, core.token.is_wanted()) {
                         break StreamEnd::Failed(status);
                     }

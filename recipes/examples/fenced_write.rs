@@ -37,10 +37,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let fenced = Txn::new()
         .when(old.fence().compare())
         .then(Put::new("examples/balance", "90"));
-    let answer = client.txn(fenced).await?;
+    let response = client.txn(fenced).await?;
     println!(
         "a transaction with its fence succeeded: {}",
-        answer.succeeded
+        response.succeeded
     );
 
     let balance = client.get(Get::key("examples/balance")).await?;

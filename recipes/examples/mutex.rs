@@ -64,11 +64,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     guard.release().await?;
 
     // `run` acquires the lock, runs the body and releases the lock. It cancels the body if the lock is lost.
-    let answer = ann
+    let token = ann
         .mutex("examples/mutex")
         .run(|grant| async move { grant.token() })
         .await?;
-    println!("ann ran something under the lock, with token {answer}");
+    println!("ann ran something under the lock, with token {token}");
 
     ann.close().await?;
     bob.close().await?;

@@ -88,8 +88,8 @@ impl Client {
             ..Default::default()
         };
         let mut kv = self.kv();
-        let answer = with_timeout(kv.put(request)).await?;
-        Ok(revision_of(answer.into_inner().header))
+        let response = with_timeout(kv.put(request)).await?;
+        Ok(revision_of(response.into_inner().header))
     }
 
     /// Returns the current revision by a linearizable read.
@@ -103,8 +103,8 @@ impl Client {
             ..Default::default()
         };
         let mut kv = self.kv();
-        let answer = with_timeout(kv.range(request)).await?;
-        Ok(revision_of(answer.into_inner().header))
+        let response = with_timeout(kv.range(request)).await?;
+        Ok(revision_of(response.into_inner().header))
     }
 
     /// Compacts the MVCC store at `revision`.

@@ -35,8 +35,8 @@ impl Dns {
         let task = tokio::spawn(async move {
             let mut query = [0; 1500];
             while let Ok((length, from)) = socket.recv_from(&mut query).await {
-                if let Some(answer) = answer(&query[..length], &records) {
-                    let _ = socket.send_to(&answer, from).await;
+                if let Some(response) = respond(&query[..length], &records) {
+                    let _ = socket.send_to(&response, from).await;
                 }
             }
         });
@@ -65,7 +65,7 @@ fn encode(name: &str) -> Vec<u8> {
     parts.chain([0]).collect()
 }
 
-fn answer(query: &[u8], records: &BTreeMap<Vec<u8>, Vec<Vec<u8>>>) -> Option<Vec<u8>> {
+fn respond(query: &[u8], records: &BTreeMap<Vec<u8>, Vec<Vec<u8>>>) -> Option<Vec<u8>> {
     const HEADER: usize = 12;
     let name_end = HEADER + query.get(HEADER..)?.iter().position(|byte| *byte == 0)? + 1;
     // Type and class follow the name.
@@ -74,8 +74,8 @@ fn answer(query: &[u8], records: &BTreeMap<Vec<u8>, Vec<Vec<u8>>>) -> Option<Vec
     let no_such_name = if found.is_none() { 3 } else { 0 };
     let found = found.map(Vec::as_slice).unwrap_or_default();
     let count = u16::try_from(found.len()).ok()?.to_be_bytes();
-    let mut answer = query[..2].to_vec();
-    answer.extend([
+    let mut response = query[..2].to_vec();
+    response.extend([
         0x81,
         0x80 | no_such_name,
         0,
@@ -87,12 +87,12 @@ fn answer(query: &[u8], records: &BTreeMap<Vec<u8>, Vec<Vec<u8>>>) -> Option<Vec
         0,
         0,
     ]);
-    answer.extend(question);
+    response.extend(question);
     for data in found {
         // A pointer to the question's name, type SRV, class IN, TTL 60 s.
-        answer.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60]);
-        answer.extend(u16::try_from(data.len()).ok()?.to_be_bytes());
-        answer.extend(data);
+        response.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60]);
+        response.extend(u16::try_from(data.len()).ok()?.to_be_bytes());
+        response.extend(data);
     }
-    Some(answer)
+    Some(response)
 }

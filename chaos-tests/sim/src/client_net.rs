@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use batond::api::grpc::AuthInterceptor;
-use batond::api::transport::answer_grpc;
+use batond::api::transport::handle_grpc;
 use batond::auth::ClientCertificate;
 use batond::telemetry::metrics::Calls;
 use chaos_tests::client::{Dial, Stream};
@@ -243,7 +243,7 @@ async fn serve(stream: DuplexStream, routes: AuthInterceptor, certificate: Clien
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (routes, calls) = (routes.clone(), calls.clone());
         request.extensions_mut().insert(certificate.clone());
-        async move { Ok::<_, Infallible>(answer_grpc(routes, &calls, None, request).await) }
+        async move { Ok::<_, Infallible>(handle_grpc(routes, &calls, None, request).await) }
     });
     let served = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())

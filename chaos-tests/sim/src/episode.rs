@@ -268,12 +268,12 @@ impl Driver {
                 *member,
                 context.call_timeout,
             );
-            let answers = async {
+            let responses = async {
                 while !matches!(client.call(read(b"\0", 1)).await, Outcome::Ok(_)) {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             };
-            tokio::time::timeout(RECOVERY_TIMEOUT, answers)
+            tokio::time::timeout(RECOVERY_TIMEOUT, responses)
                 .await
                 .is_ok()
         });

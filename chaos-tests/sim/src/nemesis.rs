@@ -560,7 +560,7 @@ impl Injection {
                 if self.aim(target) {
                     let member = self.members[0];
                     let asked = self.ask(member, pb::DefragmentRequest {}).await;
-                    self.tell_answer(&asked);
+                    self.record_outcome(&asked);
                 }
             }
             Fault::MoveLeader => self.move_leader().await,
@@ -820,7 +820,7 @@ impl Injection {
         client.call(request).await
     }
 
-    fn tell_answer(&self, outcome: &Outcome) {
+    fn record_outcome(&self, outcome: &Outcome) {
         self.tell(match outcome {
             Outcome::Ok(_) => Phase::Proved("the request succeeded".into()),
             Outcome::Failed(error) | Outcome::Unknown(error) => {
@@ -842,8 +842,8 @@ impl Injection {
             ..pb::RangeRequest::default()
         };
         let revision = match self.ask(member, range).await {
-            Outcome::Ok(answer) => answer.header().revision,
-            failed => return self.tell_answer(&failed),
+            Outcome::Ok(response) => response.header().revision,
+            failed => return self.record_outcome(&failed),
         };
         let revision = (revision - behind).max(1);
         if !self.nemesis.witnessed.has(revision, PROCESS_TIMEOUT).await {
@@ -856,7 +856,7 @@ impl Injection {
             physical: false,
         };
         let asked = self.ask(member, request).await;
-        self.tell_answer(&asked);
+        self.record_outcome(&asked);
     }
 
     async fn move_leader(&mut self) {
@@ -868,7 +868,7 @@ impl Injection {
         let target_id = self.nemesis.control.seen(to).id;
         self.tell(Phase::Installing);
         let asked = self.ask(leader, pb::MoveLeaderRequest { target_id }).await;
-        self.tell_answer(&asked);
+        self.record_outcome(&asked);
     }
 
     async fn rolling_restart(&mut self) {

@@ -154,7 +154,7 @@ fn longest(successes: &[Nanos], from: Nanos, until: Nanos) -> (Nanos, Nanos) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, FaultStep, Operation, Outcome, Record};
+    use crate::history::{FaultStep, Operation, Outcome, Record, Response};
     use baton_proto::etcdserverpb as pb;
 
     const SECOND: Nanos = 1_000_000_000;
@@ -184,10 +184,10 @@ mod tests {
             for member in 1..=3 {
                 for service in Service::ALL {
                     let request = pb::PutRequest::default().into();
-                    let answer = Answer::Put(pb::PutResponse::default());
+                    let response = Response::Put(pb::PutResponse::default());
                     let outcome = match is_out(member, at) {
                         true => Outcome::Unknown((&tonic::Status::unavailable("")).into()),
-                        false => Outcome::Ok(answer),
+                        false => Outcome::Ok(response),
                     };
                     records.push(Record::Operation(Operation {
                         id: records.len() as u64,

@@ -9,11 +9,11 @@ use bytes::Bytes;
 
 use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 
 use super::cycles::{Cycle, Dependency, Graph};
 use super::effects;
-use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, executed_ops};
+use crate::history::{History, Nanos, Operation, Outcome, Request, Response, executed_ops};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::append::APPEND;
 
@@ -93,9 +93,9 @@ impl Evidence {
             appends: Vec::new(),
         };
         match &operation.outcome {
-            Outcome::Ok(answer) => {
+            Outcome::Ok(response) => {
                 transaction.returned = Some(operation.returned);
-                let done = done(&operation.request, answer);
+                let done = done(&operation.request, response);
                 for (list, value, appended) in done {
                     let Some(mut elements) = parse(&value) else {
                         judgement.violated(
@@ -265,23 +265,23 @@ impl Evidence {
 }
 
 /// Returns the lists that a successful operation accessed: each value, and whether it was written.
-fn done(request: &Request, answer: &Answer) -> Vec<(Bytes, Bytes, bool)> {
+fn done(request: &Request, reply: &Response) -> Vec<(Bytes, Bytes, bool)> {
     let mut done = Vec::new();
     let ours = |key: &Bytes| key.starts_with(APPEND.as_bytes());
-    match (request, answer) {
-        (Request::Range(request), Answer::Range(answer))
+    match (request, reply) {
+        (Request::Range(request), Response::Range(reply))
             if !request.serializable && !request.keys_only && request.revision == 0 =>
         {
-            let kvs = answer.kvs.iter().filter(|kv| ours(&kv.key));
+            let kvs = reply.kvs.iter().filter(|kv| ours(&kv.key));
             done.extend(kvs.map(|kv| (kv.key.clone(), kv.value.clone(), false)));
         }
-        (Request::Txn(request), Answer::Txn(answer)) => {
-            for (op, response) in executed_ops(request, answer) {
+        (Request::Txn(request), Response::Txn(reply)) => {
+            for (op, response) in executed_ops(request, reply) {
                 match (&op.request, &response.response) {
-                    (Some(Op::RequestRange(request)), Some(OpAnswer::ResponseRange(answer)))
+                    (Some(Op::RequestRange(request)), Some(OpResponse::ResponseRange(reply)))
                         if ours(&request.key) =>
                     {
-                        let value = answer.kvs.first().map(|kv| kv.value.clone());
+                        let value = reply.kvs.first().map(|kv| kv.value.clone());
                         done.push((request.key.clone(), value.unwrap_or_default(), false));
                     }
                     (Some(Op::RequestPut(request)), _) if ours(&request.key) => {
@@ -323,13 +323,13 @@ mod tests {
     ) -> Operation {
         let key = |list: &str| format!("{APPEND}/{list}");
         let mut request = pb::TxnRequest::default();
-        let mut answer = pb::TxnResponse {
+        let mut reply = pb::TxnResponse {
             succeeded: true,
             ..Default::default()
         };
         let mut add = |request_op, response| {
             request.success.push(op(request_op));
-            answer.responses.push(pb::ResponseOp {
+            reply.responses.push(pb::ResponseOp {
                 response: Some(response),
             });
         };
@@ -341,7 +341,7 @@ mod tests {
             };
             add(
                 Op::RequestRange(get(&key(list))),
-                OpAnswer::ResponseRange(pb::RangeResponse {
+                OpResponse::ResponseRange(pb::RangeResponse {
                     kvs: vec![kv],
                     ..Default::default()
                 }),
@@ -350,10 +350,10 @@ mod tests {
         for (list, value) in puts {
             add(
                 Op::RequestPut(put(&key(list), (*value).to_owned(), 0)),
-                OpAnswer::ResponsePut(pb::PutResponse::default()),
+                OpResponse::ResponsePut(pb::PutResponse::default()),
             );
         }
-        let outcome = Outcome::Ok(Answer::Txn(answer));
+        let outcome = Outcome::Ok(Response::Txn(reply));
         operation(APPEND, id, id * 10..id * 10 + lasts, request, outcome)
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::deleters::place;
 use super::effects;
 use super::known_revisions::KnownRevisions;
-use crate::history::{Answer, History, Operation, Outcome, Request};
+use crate::history::{History, Operation, Outcome, Request, Response};
 use crate::model::{Change, Model, covers};
 
 /// Matches indeterminate operations with the revisions that no acknowledged write explains.
@@ -150,8 +150,8 @@ impl Leases {
         };
         for operation in &history.operations {
             match (&operation.request, &operation.outcome) {
-                (Request::LeaseGrant(_), Outcome::Ok(Answer::LeaseGrant(answer))) => {
-                    leases.granted.insert(answer.id);
+                (Request::LeaseGrant(_), Outcome::Ok(Response::LeaseGrant(response))) => {
+                    leases.granted.insert(response.id);
                 }
                 (Request::LeaseGrant(request), Outcome::Unknown(_)) => {
                     leases.granted.insert(request.id);
@@ -351,11 +351,11 @@ mod tests {
 
     #[test]
     fn a_lease_ends_with_all_of_its_keys_and_no_other() {
-        let answer = pb::LeaseGrantResponse {
+        let response = pb::LeaseGrantResponse {
             id: 7,
             ..Default::default()
         };
-        let outcome = Outcome::Ok(Answer::LeaseGrant(answer));
+        let outcome = Outcome::Ok(Response::LeaseGrant(response));
         let request = pb::LeaseGrantRequest::default();
         let granted = operation("register", 1, 1..2, request, outcome);
         let mut leases = Leases::of(&History::of([Record::Operation(granted)]));

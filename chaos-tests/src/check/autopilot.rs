@@ -45,11 +45,11 @@ fn check_silence(history: &History, plan: &Plan, judgement: &mut Judgement) {
             continue;
         };
         judgement.count("wipes without quorum", 1);
-        let served = history.answered().find(|(op, _)| {
+        let served = history.successes().find(|(op, _)| {
             span.members.contains(&op.member) && from <= op.called && op.returned <= to
         });
-        if let Some((op, answer)) = served {
-            let header = answer.header();
+        if let Some((op, response)) = served {
+            let header = response.header();
             let what = format!(
                 "m{} lost its data and cannot reach a quorum, but served revision {} of cluster {:x}",
                 op.member, header.revision, header.cluster_id
@@ -63,8 +63,8 @@ fn check_silence(history: &History, plan: &Plan, judgement: &mut Judgement) {
 fn check_new_id(history: &History, retired: &MemberStep, judgement: &mut Judgement) {
     judgement.count("IDs retired", 1);
     let ids = || {
-        let all = history.answered();
-        all.map(|(op, answer)| (op, answer.header().member_id))
+        let all = history.successes();
+        all.map(|(op, response)| (op, response.header().member_id))
             .filter(|(op, id)| op.member == retired.member && *id != 0)
     };
     let before = ids().filter(|(op, _)| op.returned < retired.at);

@@ -15,7 +15,7 @@ use crate::history::{History, Nanos, Operation, Outcome, Request};
 struct Deleter {
     called: Nanos,
     /// Time and revision of the response, if any.
-    answered: Option<(Nanos, i64)>,
+    completion: Option<(Nanos, i64)>,
     /// Whether the response's revision is that of the deletion.
     exact: bool,
 }
@@ -41,13 +41,13 @@ impl Deleters {
         if deleted_nothing(&op.outcome) {
             return;
         }
-        let answered = match &op.outcome {
-            Outcome::Ok(answer) => Some((op.returned, answer.header().revision)),
+        let completion = match &op.outcome {
+            Outcome::Ok(response) => Some((op.returned, response.header().revision)),
             Outcome::Failed(_) | Outcome::Unknown(_) => None,
         };
         let deleter = |exact| Deleter {
             called: op.called,
-            answered,
+            completion,
             exact,
         };
         let is_done = !matches!(op.outcome, Outcome::Failed(_));
@@ -63,10 +63,10 @@ impl Deleters {
                 self.key(key.unwrap_or_default(), deleter(false));
             }
             // A wait that is cancelled or fails deletes its key.
-            Request::Lock(request) if answered.is_none() => {
+            Request::Lock(request) if completion.is_none() => {
                 self.key(place(&request.name, request.lease), deleter(false));
             }
-            Request::Campaign(request) if answered.is_none() => {
+            Request::Campaign(request) if completion.is_none() => {
                 self.key(place(&request.name, request.lease), deleter(false));
             }
             _ => {}
@@ -92,7 +92,7 @@ impl Deleters {
         let not_before = timing.not_before(revision);
         let may = |deleter: &Deleter| {
             deleter.called < known
-                && match deleter.answered {
+                && match deleter.completion {
                     Some((_, at)) if deleter.exact => at == revision,
                     Some((returned, _)) => returned > not_before,
                     None => true,

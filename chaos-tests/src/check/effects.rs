@@ -2,9 +2,9 @@
 
 use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 
-use crate::history::{Answer, Operation, Outcome, Request};
+use crate::history::{Operation, Outcome, Request, Response};
 use crate::model::{Draft, Refusal};
 
 /// The constraint on the revision of a successful key-value operation.
@@ -34,15 +34,17 @@ pub fn is_ok(op: &Operation) -> bool {
 
 /// Classifies a successful key-value operation. Returns `None` for any other.
 pub fn kind(operation: &Operation) -> Option<Kind> {
-    let Outcome::Ok(answer) = &operation.outcome else {
+    let Outcome::Ok(response) = &operation.outcome else {
         return None;
     };
-    let kind = match (&operation.request, answer) {
-        (Request::Put(_), Answer::Put(_)) => Kind::Write,
-        (Request::DeleteRange(_), Answer::DeleteRange(answer)) if answer.deleted > 0 => Kind::Write,
-        (Request::DeleteRange(_), Answer::DeleteRange(_)) => Kind::Read,
-        (Request::Txn(_), Answer::Txn(answer)) if txn_wrote(answer) => Kind::Write,
-        (Request::Range(_), Answer::Range(_)) | (Request::Txn(_), Answer::Txn(_)) => {
+    let kind = match (&operation.request, response) {
+        (Request::Put(_), Response::Put(_)) => Kind::Write,
+        (Request::DeleteRange(_), Response::DeleteRange(response)) if response.deleted > 0 => {
+            Kind::Write
+        }
+        (Request::DeleteRange(_), Response::DeleteRange(_)) => Kind::Read,
+        (Request::Txn(_), Response::Txn(response)) if txn_wrote(response) => Kind::Write,
+        (Request::Range(_), Response::Range(_)) | (Request::Txn(_), Response::Txn(_)) => {
             if may_be_old(&operation.request) {
                 Kind::SerializableRead
             } else {
@@ -54,12 +56,12 @@ pub fn kind(operation: &Operation) -> Option<Kind> {
     Some(kind)
 }
 
-fn txn_wrote(answer: &pb::TxnResponse) -> bool {
-    answer.responses.iter().any(|op| match &op.response {
-        Some(OpAnswer::ResponsePut(_)) => true,
-        Some(OpAnswer::ResponseDeleteRange(answer)) => answer.deleted > 0,
-        Some(OpAnswer::ResponseTxn(answer)) => txn_wrote(answer),
-        Some(OpAnswer::ResponseRange(_)) | None => false,
+fn txn_wrote(response: &pb::TxnResponse) -> bool {
+    response.responses.iter().any(|op| match &op.response {
+        Some(OpResponse::ResponsePut(_)) => true,
+        Some(OpResponse::ResponseDeleteRange(response)) => response.deleted > 0,
+        Some(OpResponse::ResponseTxn(response)) => txn_wrote(response),
+        Some(OpResponse::ResponseRange(_)) | None => false,
     })
 }
 
@@ -140,12 +142,12 @@ pub fn writes_of(request: &Request) -> Writes<'_> {
 }
 
 /// Evaluates a key-value request on the model. Returns `None` for other requests.
-pub fn evaluate(request: &Request, draft: &mut Draft<'_>) -> Option<Result<Answer, Refusal>> {
+pub fn evaluate(request: &Request, draft: &mut Draft<'_>) -> Option<Result<Response, Refusal>> {
     Some(match request {
-        Request::Range(request) => draft.range(request).map(Answer::Range),
-        Request::Put(request) => draft.put(request).map(Answer::Put),
-        Request::DeleteRange(request) => Ok(Answer::DeleteRange(draft.delete_range(request))),
-        Request::Txn(request) => draft.txn(request).map(Answer::Txn),
+        Request::Range(request) => draft.range(request).map(Response::Range),
+        Request::Put(request) => draft.put(request).map(Response::Put),
+        Request::DeleteRange(request) => Ok(Response::DeleteRange(draft.delete_range(request))),
+        Request::Txn(request) => draft.txn(request).map(Response::Txn),
         _ => return None,
     })
 }

@@ -20,7 +20,7 @@ use super::deleters::{Deleters, place};
 use super::event_log::{self, EventLog};
 use super::timing::Timing;
 use super::wait_queue::{WaitQueue, lines};
-use crate::history::{Answer, History, Observed, Operation, Outcome, Request};
+use crate::history::{History, Observed, Operation, Outcome, Request, Response};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::election::LINES;
 
@@ -47,14 +47,14 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
         judge.judgement.inconclusive.push(lost.clone());
     }
     judge.leaderships(&Deleters::of(history));
-    for (op, answer) in history.answered() {
-        match (&op.request, answer) {
-            (Request::Campaign(request), Answer::Campaign(answer)) => {
-                judge.campaign(op, request, answer.leader.as_ref());
+    for (op, response) in history.successes() {
+        match (&op.request, response) {
+            (Request::Campaign(request), Response::Campaign(response)) => {
+                judge.campaign(op, request, response.leader.as_ref());
             }
-            (Request::Leader(request), Answer::Leader(answer)) => {
-                let revision = answer.header.unwrap_or_default().revision;
-                judge.leader(op, &request.name, revision, answer.kv.as_ref());
+            (Request::Leader(request), Response::Leader(response)) => {
+                let revision = response.header.unwrap_or_default().revision;
+                judge.leader(op, &request.name, revision, response.kv.as_ref());
             }
             _ => {}
         }
@@ -234,7 +234,7 @@ impl Judge {
             return;
         };
         let accepted = match &op.outcome {
-            Outcome::Ok(Answer::Txn(answer)) => answer.succeeded,
+            Outcome::Ok(Response::Txn(response)) => response.succeeded,
             Outcome::Ok(_) => true,
             Outcome::Failed(_) => false,
             Outcome::Unknown(error) => {
@@ -243,8 +243,8 @@ impl Judge {
                 false
             }
         };
-        if let Outcome::Ok(Answer::Txn(answer)) = &op.outcome
-            && !answer.succeeded
+        if let Outcome::Ok(Response::Txn(response)) = &op.outcome
+            && !response.succeeded
         {
             self.judgement.count("proclamations refused", 1);
         }
@@ -271,7 +271,7 @@ impl Judge {
             Some(_) => self.judgement.count("proclamations", 1),
             None if accepted => {
                 let newest = match &op.outcome {
-                    Outcome::Ok(answer) => answer.header().revision,
+                    Outcome::Ok(response) => response.header().revision,
                     _ => 0,
                 };
                 if newest > self.end {

@@ -16,7 +16,7 @@ use super::deleters::{Deleters, place};
 use super::event_log::{self, EventLog};
 use super::timing::Timing;
 use super::wait_queue::{WaitQueue, lines};
-use crate::history::{Answer, History, Hold, HoldEnd, Request};
+use crate::history::{History, Hold, HoldEnd, Request, Response};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::{election, lock};
@@ -66,20 +66,20 @@ fn replies(
     locks: &BTreeMap<String, WaitQueue>,
 ) {
     let mut beyond = 0;
-    for (op, answer) in history.answered() {
-        let (Request::Lock(request), Answer::Lock(answer)) = (&op.request, answer) else {
+    for (op, response) in history.successes() {
+        let (Request::Lock(request), Response::Lock(response)) = (&op.request, response) else {
             continue;
         };
         let Some(name) = name_in(&request.name, lock::LINES) else {
             continue;
         };
-        let revision = answer.header.unwrap_or_default().revision;
-        let key = String::from_utf8_lossy(&answer.key);
+        let revision = response.header.unwrap_or_default().revision;
+        let key = String::from_utf8_lossy(&response.key);
         let violation = |what: String| {
             let violation = Violation::new(what).by([op.id]);
             violation.at_revision(revision).at(op.returned)
         };
-        if answer.key != place(&request.name, request.lease) {
+        if response.key != place(&request.name, request.lease) {
             let what = format!(
                 "the lock service returned the wrong key {key} for lease {:x}",
                 request.lease
@@ -94,7 +94,7 @@ fn replies(
         judgement.count("lock replies", 1);
         let place = locks
             .get(&name)
-            .and_then(|line| line.place_at(&answer.key, revision));
+            .and_then(|line| line.place_at(&response.key, revision));
         match place {
             None => judgement.violated(violation(format!(
                 "the lock service granted the lock to {key} at revision {revision}, but the key did not exist at that revision"

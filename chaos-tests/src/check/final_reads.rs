@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Answer, History, Member, Request};
+use crate::history::{History, Member, Request, Response};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
 
@@ -26,27 +26,27 @@ pub fn judge(history: &History) -> Judgement {
     }
     let mut hashes: BTreeMap<(i64, i64), (u32, u64, Member)> = BTreeMap::new();
     let mut hashed: BTreeMap<(i64, i64), BTreeSet<Member>> = BTreeMap::new();
-    let answered = history.answered().filter(|(op, _)| op.workload == FINAL);
-    for (operation, answer) in answered {
+    let succeeded = history.successes().filter(|(op, _)| op.workload == FINAL);
+    for (operation, response) in succeeded {
         if let Some(asked) = asked.get_mut(&operation.member) {
             asked.remove(operation.request.name());
         }
-        match (&operation.request, answer) {
+        match (&operation.request, response) {
             (Request::Put(_), _) => judgement.count("members that took a write", 1),
             (Request::Range(_), _) => judgement.count("members that were read", 1),
-            (Request::HashKv(request), Answer::HashKv(answer)) => {
+            (Request::HashKv(request), Response::HashKv(response)) => {
                 judgement.count("hashes", 1);
-                let at = (request.revision, answer.compact_revision);
+                let at = (request.revision, response.compact_revision);
                 hashed.entry(at).or_default().insert(operation.member);
-                let own = (answer.hash, operation.id, operation.member);
+                let own = (response.hash, operation.id, operation.member);
                 let (hash, by, member) = *hashes.entry(at).or_insert(own);
-                if hash == answer.hash {
+                if hash == response.hash {
                     continue;
                 }
                 judgement.violated(
                     Violation::new(format!(
                         "at revision {} the hash is {hash:x} at member {member} and {:x} at member {}",
-                        request.revision, answer.hash, operation.member
+                        request.revision, response.hash, operation.member
                     ))
                     .by([by, operation.id])
                     .at_revision(request.revision)
@@ -60,15 +60,15 @@ pub fn judge(history: &History) -> Judgement {
     let alike = hashed.values().map(BTreeSet::len).max();
     let compared = alike.filter(|members| *members > 1).unwrap_or_default();
     judgement.count("members whose hashes were compared", compared);
-    for (member, unanswered) in asked {
-        if !unanswered.is_empty() {
+    for (member, unread) in asked {
+        if !unread.is_empty() {
             let operations = last()
-                .filter(|op| op.member == member && unanswered.contains(op.request.name()))
+                .filter(|op| op.member == member && unread.contains(op.request.name()))
                 .map(|op| op.id);
             judgement.violated(
                 Violation::new(format!(
                     "member {member} served no {} after all faults were healed",
-                    unanswered.iter().copied().collect::<Vec<_>>().join(", no ")
+                    unread.iter().copied().collect::<Vec<_>>().join(", no ")
                 ))
                 .by(operations),
             );
@@ -88,12 +88,12 @@ mod tests {
     /// How many members could be compared that had compacted their history so far.
     fn compared(compacted: [i64; 3]) -> u64 {
         let hashed = (1..).zip(compacted).map(|(member, compact_revision)| {
-            let answer = pb::HashKvResponse {
+            let response = pb::HashKvResponse {
                 compact_revision,
                 ..Default::default()
             };
             let request = pb::HashKvRequest { revision: 9 };
-            let outcome = Outcome::Ok(Answer::HashKv(answer));
+            let outcome = Outcome::Ok(Response::HashKv(response));
             let call = operation(FINAL, member, 1..2, request, outcome);
             Record::Operation(Operation { member, ..call })
         });

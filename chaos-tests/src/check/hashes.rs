@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::AlarmType;
 
-use crate::history::{Answer, History, Member, MemberEvent, Nanos, Request};
+use crate::history::{History, Member, MemberEvent, Nanos, Request, Response};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
 
@@ -70,28 +70,28 @@ fn states(history: &History, judgement: &mut Judgement) {
 fn key_spaces(history: &History, judgement: &mut Judgement) {
     let mut hashes: BTreeMap<(i64, i64), (FirstReport<u32>, u64)> = BTreeMap::new();
     let mut compared_under_load = BTreeSet::new();
-    for (op, answer) in history.answered() {
-        let (Request::HashKv(request), Answer::HashKv(answer)) = (&op.request, answer) else {
+    for (op, response) in history.successes() {
+        let (Request::HashKv(request), Response::HashKv(response)) = (&op.request, response) else {
             continue;
         };
         judgement.count("HashKV", 1);
         let under_load = op.workload != FINAL;
         judgement.count("HashKV under load", usize::from(under_load));
         // Newer servers report the hashed revision. Others hash the requested one, or the latest.
-        let said = [answer.hash_revision, request.revision];
-        let newest = answer.header.unwrap_or_default().revision;
+        let said = [response.hash_revision, request.revision];
+        let newest = response.header.unwrap_or_default().revision;
         let revision = said.into_iter().find(|revision| *revision != 0);
         let revision = revision.unwrap_or(newest);
-        let place = (revision, answer.compact_revision);
+        let place = (revision, response.compact_revision);
         let (first, by) = hashes.entry(place).or_insert((
             FirstReport {
                 member: op.member,
-                said: answer.hash,
+                said: response.hash,
                 confirmed: false,
             },
             op.id,
         ));
-        if first.said == answer.hash {
+        if first.said == response.hash {
             let compared = first.member != op.member;
             first.confirmed |= compared;
             if compared && under_load {
@@ -101,7 +101,7 @@ fn key_spaces(history: &History, judgement: &mut Judgement) {
         }
         let what = format!(
             "HashKV at revision {revision} (compact revision {}) is {} at member {}, but {} at member {}",
-            answer.compact_revision, answer.hash, op.member, first.said, first.member
+            response.compact_revision, response.hash, op.member, first.said, first.member
         );
         judgement.violated(
             Violation::new(what)
@@ -119,12 +119,12 @@ fn key_spaces(history: &History, judgement: &mut Judgement) {
 /// Reports the alarms of a server that compares its members itself.
 fn alarms(history: &History, judgement: &mut Judgement) {
     let mut raised: BTreeMap<u64, (u64, Nanos)> = BTreeMap::new();
-    for (op, answer) in history.answered() {
-        let Answer::Alarm(answer) = answer else {
+    for (op, response) in history.successes() {
+        let Response::Alarm(response) = response else {
             continue;
         };
         judgement.count("alarms read", 1);
-        for alarm in &answer.alarms {
+        for alarm in &response.alarms {
             if alarm.alarm == AlarmType::Corrupt as i32 {
                 let first = (op.id, op.returned);
                 raised.entry(alarm.member_id).or_insert(first);
@@ -149,19 +149,19 @@ mod tests {
         observed(member, index, MemberEvent::StateHash { index, term, hash })
     }
 
-    fn answered(member: Member, request: Request, answer: Answer) -> Record {
-        let call = operation("maintenance", member, 1..2, request, Outcome::Ok(answer));
+    fn completed(member: Member, request: Request, response: Response) -> Record {
+        let call = operation("maintenance", member, 1..2, request, Outcome::Ok(response));
         Record::Operation(Operation { member, ..call })
     }
 
     fn hash_kv(member: Member, compact_revision: i64, hash: u32) -> Record {
-        let answer = pb::HashKvResponse {
+        let response = pb::HashKvResponse {
             hash,
             compact_revision,
             ..Default::default()
         };
         let request = pb::HashKvRequest { revision: 9 };
-        answered(member, request.into(), Answer::HashKv(answer))
+        completed(member, request.into(), Response::HashKv(response))
     }
 
     #[test]
@@ -197,12 +197,16 @@ mod tests {
             member_id: 7,
             alarm: AlarmType::Corrupt as i32,
         };
-        let answer = pb::AlarmResponse {
+        let response = pb::AlarmResponse {
             header: None,
             alarms: vec![alarm],
         };
         let request = pb::AlarmRequest::default().into();
-        let judged = judge(&History::of([answered(1, request, Answer::Alarm(answer))]));
+        let judged = judge(&History::of([completed(
+            1,
+            request,
+            Response::Alarm(response),
+        )]));
         assert_eq!(judged.violations.len(), 1);
     }
 }

@@ -12,9 +12,9 @@ pub struct KnownRevisions {
 impl KnownRevisions {
     /// Collects the revisions in response headers and watch events.
     pub fn of(history: &History) -> Self {
-        let answers = history
-            .answered()
-            .map(|(op, answer)| (answer.header().revision, op.returned));
+        let responses = history
+            .successes()
+            .map(|(op, reply)| (reply.header().revision, op.returned));
         let events = history.watches.iter().filter_map(|step| {
             let WatchEvent::Received(response) = &step.step else {
                 return None;
@@ -22,7 +22,7 @@ impl KnownRevisions {
             let newest = response.events.iter().filter_map(|e| e.kv.as_ref());
             Some((newest.map(|kv| kv.mod_revision).max()?, step.at))
         });
-        let mut proofs: Vec<(i64, Nanos)> = answers.chain(events).collect();
+        let mut proofs: Vec<(i64, Nanos)> = responses.chain(events).collect();
         proofs.sort_unstable();
         let mut steps: Vec<(i64, Nanos)> = Vec::new();
         for (revision, at) in proofs.into_iter().rev() {

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Answer, History, Member, MemberEvent, Nanos};
+use crate::history::{History, Member, MemberEvent, Nanos, Response};
 use crate::verdict::{Judgement, Violation};
 
 /// The checker's name.
@@ -62,21 +62,23 @@ fn said(history: &History) -> Vec<StatusReport> {
         }),
         _ => None,
     });
-    let told = history.answered().filter_map(|(op, answer)| match answer {
-        Answer::Status(status) => {
-            let id = status.header.unwrap_or_default().member_id;
-            Some(StatusReport {
-                member: op.member,
-                from: op.called,
-                at: op.returned,
-                leads: id != 0 && status.leader == id,
-                term: status.raft_term,
-                committed: Some(status.raft_index),
-                applied: status.raft_applied_index,
-            })
-        }
-        _ => None,
-    });
+    let told = history
+        .successes()
+        .filter_map(|(op, response)| match response {
+            Response::Status(status) => {
+                let id = status.header.unwrap_or_default().member_id;
+                Some(StatusReport {
+                    member: op.member,
+                    from: op.called,
+                    at: op.returned,
+                    leads: id != 0 && status.leader == id,
+                    term: status.raft_term,
+                    committed: Some(status.raft_index),
+                    applied: status.raft_applied_index,
+                })
+            }
+            _ => None,
+        });
     let seen: Vec<StatusReport> = seen.collect();
     seen.into_iter().chain(told).collect()
 }
@@ -225,7 +227,7 @@ mod tests {
                 ..Default::default()
             };
             let (request, during) = (pb::StatusRequest::default(), 10 * id..10 * id + 5);
-            let outcome = Outcome::Ok(Answer::Status(status));
+            let outcome = Outcome::Ok(Response::Status(status));
             Record::Operation(operation("maintenance", id, during, request, outcome))
         };
         let judged = |indexes: [u64; 3]| {

@@ -12,11 +12,11 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 
 use super::effects;
 use super::order_search::{ABSENT, Precondition, SearchResult, Step, Value, search};
-use crate::history::{Answer, History, Operation, Outcome, Request, executed_ops};
+use crate::history::{History, Operation, Outcome, Request, Response, executed_ops};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::register::REGISTER;
 
@@ -92,19 +92,19 @@ fn tracks(history: &History) -> Tracks {
         if !ours(&operation) && !reads_all(&operation) {
             continue;
         }
-        let answer = match &operation.outcome {
+        let response = match &operation.outcome {
             Outcome::Failed(_) => continue,
             Outcome::Unknown(_) => {
                 unknown(operation, &mut tracks);
                 continue;
             }
-            Outcome::Ok(answer) => answer,
+            Outcome::Ok(response) => response,
         };
         let mut view = View {
             tracks: &mut tracks,
             keys: BTreeMap::new(),
         };
-        view.answered(&operation.request, answer);
+        view.add_response(&operation.request, response);
         for (key, (needs, leaves)) in view.keys {
             if (needs, leaves) == (Precondition::Nothing, None) {
                 continue;
@@ -237,26 +237,26 @@ impl View<'_> {
             .collect()
     }
 
-    fn answered(&mut self, request: &Request, answer: &Answer) {
-        match (request, answer) {
-            (Request::Range(request), Answer::Range(answer)) => self.range(request, answer),
-            (Request::Put(request), Answer::Put(answer)) => self.put(request, answer),
-            (Request::DeleteRange(request), Answer::DeleteRange(answer)) => {
-                self.delete(request, answer);
+    fn add_response(&mut self, request: &Request, response: &Response) {
+        match (request, response) {
+            (Request::Range(request), Response::Range(response)) => self.range(request, response),
+            (Request::Put(request), Response::Put(response)) => self.put(request, response),
+            (Request::DeleteRange(request), Response::DeleteRange(response)) => {
+                self.delete(request, response);
             }
-            (Request::Txn(request), Answer::Txn(answer)) => {
-                self.compares(request, answer);
-                self.txn(request, answer);
+            (Request::Txn(request), Response::Txn(response)) => {
+                self.compares(request, response);
+                self.txn(request, response);
             }
             _ => {}
         }
     }
 
-    fn range(&mut self, request: &pb::RangeRequest, answer: &pb::RangeResponse) {
+    fn range(&mut self, request: &pb::RangeRequest, response: &pb::RangeResponse) {
         if request.serializable || request.revision != 0 {
             return;
         }
-        for kv in &answer.kvs {
+        for kv in &response.kvs {
             if request.keys_only {
                 self.saw(&kv.key, Precondition::IsNot(ABSENT));
             } else {
@@ -269,20 +269,20 @@ impl View<'_> {
             request.min_create_revision,
             request.max_create_revision,
         ];
-        let whole = !answer.more && !request.count_only && filtered == [0; 4];
-        if !whole && answer.count > 0 {
+        let whole = !response.more && !request.count_only && filtered == [0; 4];
+        if !whole && response.count > 0 {
             return;
         }
         for key in self.covered(&request.key, &request.range_end) {
-            if !answer.kvs.iter().any(|kv| kv.key == key) {
+            if !response.kvs.iter().any(|kv| kv.key == key) {
                 self.saw_kv(&key, None);
             }
         }
     }
 
-    fn put(&mut self, request: &pb::PutRequest, answer: &pb::PutResponse) {
+    fn put(&mut self, request: &pb::PutRequest, response: &pb::PutResponse) {
         if request.prev_kv {
-            self.saw_kv(&request.key, answer.prev_kv.as_ref());
+            self.saw_kv(&request.key, response.prev_kv.as_ref());
         }
         if request.ignore_value || request.ignore_lease {
             self.saw(&request.key, Precondition::IsNot(ABSENT));
@@ -295,34 +295,34 @@ impl View<'_> {
         }
     }
 
-    fn delete(&mut self, request: &pb::DeleteRangeRequest, answer: &pb::DeleteRangeResponse) {
+    fn delete(&mut self, request: &pb::DeleteRangeRequest, response: &pb::DeleteRangeResponse) {
         let single = request.range_end.is_empty();
         for key in self.covered(&request.key, &request.range_end) {
-            if answer.deleted == 0 || request.prev_kv {
-                let before = answer.prev_kvs.iter().find(|kv| kv.key == key);
+            if response.deleted == 0 || request.prev_kv {
+                let before = response.prev_kvs.iter().find(|kv| kv.key == key);
                 self.saw_kv(&key, before);
             } else if single {
                 self.saw(&key, Precondition::IsNot(ABSENT));
             }
-            if answer.deleted > 0 {
+            if response.deleted > 0 {
                 self.left(&key, ABSENT);
             }
         }
     }
 
     /// Derives preconditions from the comparisons of a transaction, including nested ones.
-    fn compares(&mut self, request: &pb::TxnRequest, answer: &pb::TxnResponse) {
+    fn compares(&mut self, request: &pb::TxnRequest, reply: &pb::TxnResponse) {
         for compare in &request.compare {
             // If several comparisons failed together, it is unknown which one was false.
-            if answer.succeeded || request.compare.len() == 1 {
-                self.compare(compare, answer.succeeded);
+            if reply.succeeded || request.compare.len() == 1 {
+                self.compare(compare, reply.succeeded);
             }
         }
-        for (op, response) in executed_ops(request, answer) {
-            if let (Some(Op::RequestTxn(request)), Some(OpAnswer::ResponseTxn(answer))) =
+        for (op, response) in executed_ops(request, reply) {
+            if let (Some(Op::RequestTxn(request)), Some(OpResponse::ResponseTxn(reply))) =
                 (&op.request, &response.response)
             {
-                self.compares(request, answer);
+                self.compares(request, reply);
             }
         }
     }
@@ -358,21 +358,21 @@ impl View<'_> {
         }
     }
 
-    fn txn(&mut self, request: &pb::TxnRequest, answer: &pb::TxnResponse) {
-        for (op, response) in executed_ops(request, answer) {
+    fn txn(&mut self, request: &pb::TxnRequest, reply: &pb::TxnResponse) {
+        for (op, response) in executed_ops(request, reply) {
             match (&op.request, &response.response) {
-                (Some(Op::RequestRange(request)), Some(OpAnswer::ResponseRange(answer))) => {
-                    self.range(request, answer);
+                (Some(Op::RequestRange(request)), Some(OpResponse::ResponseRange(reply))) => {
+                    self.range(request, reply);
                 }
-                (Some(Op::RequestPut(request)), Some(OpAnswer::ResponsePut(answer))) => {
-                    self.put(request, answer);
+                (Some(Op::RequestPut(request)), Some(OpResponse::ResponsePut(reply))) => {
+                    self.put(request, reply);
                 }
                 (
                     Some(Op::RequestDeleteRange(request)),
-                    Some(OpAnswer::ResponseDeleteRange(answer)),
-                ) => self.delete(request, answer),
-                (Some(Op::RequestTxn(request)), Some(OpAnswer::ResponseTxn(answer))) => {
-                    self.txn(request, answer);
+                    Some(OpResponse::ResponseDeleteRange(reply)),
+                ) => self.delete(request, reply),
+                (Some(Op::RequestTxn(request)), Some(OpResponse::ResponseTxn(reply))) => {
+                    self.txn(request, reply);
                 }
                 _ => {}
             }
@@ -400,7 +400,7 @@ mod tests {
     }
 
     /// Generates concurrent calls. Every fifth gets no response, and half of those have no effect.
-    fn with_lost_answers(seed: u64) -> History {
+    fn with_lost_responses(seed: u64) -> History {
         let mut rng = seed::stream(seed, "lost answers");
         let mut model = Model::new();
         let mut clients: Vec<Draw> = (0..GROUP).map(|n| Draw::new(n.to_string())).collect();
@@ -410,16 +410,16 @@ mod tests {
             clients[client].on(&prefix(0, id), 4);
             let request = clients[client].next(&mut rng);
             let mut draft = model.draft(model.revision());
-            let answer = effects::evaluate(&request, &mut draft);
+            let response = effects::evaluate(&request, &mut draft);
             let changes = draft.into_changes();
             let is_lost = rng.random_ratio(1, 5);
             let happens = !is_lost || rng.random();
             if happens && !changes.is_empty() {
                 model.push(changes);
             }
-            let outcome = match answer {
+            let outcome = match response {
                 _ if is_lost => Outcome::Unknown(Error::new(4, "no response in time")),
-                Some(Ok(answer)) => Outcome::Ok(answer),
+                Some(Ok(response)) => Outcome::Ok(response),
                 _ => Outcome::Failed(Error::new(3, "refused")),
             };
             clients[client].learn(&request, &outcome);
@@ -441,7 +441,7 @@ mod tests {
     #[test]
     fn hundreds_of_lost_answers_do_not_make_the_search_give_up() {
         for seed in 0..3 {
-            let judgement = judge(&with_lost_answers(seed));
+            let judgement = judge(&with_lost_responses(seed));
             assert_eq!(judgement.violations, []);
             assert_eq!(judgement.inconclusive, [""; 0]);
         }

@@ -12,7 +12,7 @@ use super::effects::{is_ok, needs_quorum};
 use super::fault_spans::{self, fault_spans};
 use super::timing::downtimes;
 use super::{members, write_outage};
-use crate::history::{Answer, History, Member, Nanos, Operation, Outcome, Request, WatchEvent};
+use crate::history::{History, Member, Nanos, Operation, Outcome, Request, Response, WatchEvent};
 use crate::plan::Plan;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
@@ -61,10 +61,12 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
     let healed = healed.max().unwrap_or_default();
     let mut last = 0;
     for member in &asked {
-        answers_in_time(history, *member, healed, &mut judgement);
-        let answers = closing.iter().filter(|op| op.member == *member);
-        let taken = answers.filter_map(|op| match &op.outcome {
-            Outcome::Ok(Answer::Put(answer)) => Some(answer.header.unwrap_or_default().revision),
+        responds_in_time(history, *member, healed, &mut judgement);
+        let responses = closing.iter().filter(|op| op.member == *member);
+        let taken = responses.filter_map(|op| match &op.outcome {
+            Outcome::Ok(Response::Put(response)) => {
+                Some(response.header.unwrap_or_default().revision)
+            }
             _ => None,
         });
         last = taken.max().unwrap_or_default().max(last);
@@ -133,21 +135,21 @@ fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
             .filter(|op| op.member == member && needs_quorum(op))
             .collect();
         asked.sort_by_key(|op| op.returned);
-        let mut unanswered: Vec<&Operation> = Vec::new();
+        let mut failed: Vec<&Operation> = Vec::new();
         for op in asked {
-            let since = unanswered.first().map_or(op.called, |first| first.returned);
+            let since = failed.first().map_or(op.called, |first| first.returned);
             if is_ok(op) || !is_free(since, op.returned) {
-                unanswered.clear();
+                failed.clear();
                 continue;
             }
-            unanswered.push(op);
+            failed.push(op);
             let silent = op.returned.saturating_sub(since);
-            if silent > RECOVERY_TIMEOUT && unanswered.len() > ATTEMPTS_MIN {
+            if silent > RECOVERY_TIMEOUT && failed.len() > ATTEMPTS_MIN {
                 let what = format!(
                     "member {member} did not respond for {} ms, although no fault affected it",
                     silent / 1_000_000
                 );
-                let ids = unanswered.iter().map(|op| op.id);
+                let ids = failed.iter().map(|op| op.id);
                 judgement.violated(Violation::new(what).by(ids).at(op.returned));
                 break;
             }
@@ -155,7 +157,7 @@ fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
     }
 }
 
-fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: &mut Judgement) {
+fn responds_in_time(history: &History, member: Member, healed: Nanos, judgement: &mut Judgement) {
     let ops = history.operations.iter();
     let ops = ops.filter(|op| op.member == member && needs_quorum(op) && op.returned >= healed);
     let ops: Vec<&Operation> = ops.collect();
@@ -163,19 +165,19 @@ fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: 
         return;
     };
     let from = first.max(healed);
-    let answered = ops.iter().filter(|op| is_ok(op)).map(|op| op.returned);
+    let first_success = ops.iter().filter(|op| is_ok(op)).map(|op| op.returned);
     // The final-read checker reports a member that never responds.
-    let Some(answered) = answered.min() else {
+    let Some(first_success) = first_success.min() else {
         return;
     };
     judgement.count("members that answered again", 1);
-    let took = answered.saturating_sub(from);
-    if took > RECOVERY_TIMEOUT && !fault_spans::stalled(history, from, answered) {
+    let took = first_success.saturating_sub(from);
+    if took > RECOVERY_TIMEOUT && !fault_spans::stalled(history, from, first_success) {
         let what = format!(
             "member {member} took {} ms to respond after all faults were healed",
             took / 1_000_000
         );
-        judgement.violated(Violation::new(what).at(answered));
+        judgement.violated(Violation::new(what).at(first_success));
     }
 }
 
@@ -183,7 +185,7 @@ fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: 
 fn agree(closing: &[&Operation], asked: &BTreeSet<Member>, last: i64, judgement: &mut Judgement) {
     let mut statuses: BTreeMap<Member, &pb::StatusResponse> = BTreeMap::new();
     for op in closing {
-        if let Outcome::Ok(Answer::Status(status)) = &op.outcome {
+        if let Outcome::Ok(Response::Status(status)) = &op.outcome {
             statuses.insert(op.member, status);
         }
     }
@@ -256,7 +258,7 @@ mod tests {
 
     #[test]
     fn who_gives_no_answer_for_long_is_found_unless_a_fault_stands_in_its_way() {
-        let unanswered = |member: Member| {
+        let failed = |member: Member| {
             let calls = (1..40).map(move |second| {
                 let mut put = put_acknowledged(2, (second + 1) * SECOND);
                 (put.member, put.called) = (member, second * SECOND);
@@ -272,7 +274,7 @@ mod tests {
                 .violations
                 .len()
         };
-        assert_eq!([1, 2].map(unanswered), [0, 1]);
+        assert_eq!([1, 2].map(failed), [0, 1]);
     }
 
     #[test]

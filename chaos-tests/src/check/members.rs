@@ -11,7 +11,7 @@ use baton_proto::etcdserverpb as pb;
 use super::effects::{is_ok, needs_quorum};
 use super::fault_spans::{self, fault_spans};
 use super::order_search::{ABSENT, Precondition, SearchResult, Step, Value, search};
-use crate::history::{Answer, History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
+use crate::history::{History, Member, MemberEvent, Nanos, Operation, Outcome, Request, Response};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
 
@@ -55,13 +55,13 @@ pub fn judge(history: &History) -> Judgement {
         cluster.track(operation, operation.id == first.id);
     }
     cluster.judge_order(&mut judgement);
-    let answered = operations.iter().filter(|op| is_ok(op));
-    let changes = answered.filter(|op| !matches!(op.request, Request::MemberList(_)));
+    let succeeded = operations.iter().filter(|op| is_ok(op));
+    let changes = succeeded.filter(|op| !matches!(op.request, Request::MemberList(_)));
     judgement.count("changes", changes.count());
     let added = |id: &u64| members.iter().all(|member| member.id != *id);
-    let compared = history.answered().filter(|(op, answer)| {
-        let is_hash = op.workload == FINAL && matches!(answer, Answer::HashKv(_));
-        is_hash && added(&answer.header().member_id)
+    let compared = history.successes().filter(|(op, response)| {
+        let is_hash = op.workload == FINAL && matches!(response, Response::HashKv(_));
+        is_hash && added(&response.header().member_id)
     });
     judgement.count("new members compared in the end", compared.count());
     let machines = machines(history, members);
@@ -89,21 +89,21 @@ fn is_about_members(operation: &&Operation) -> bool {
 
 /// Returns the members in a response, which reflect some moment between invocation and completion.
 fn list(operation: &Operation) -> Option<&[pb::Member]> {
-    let Outcome::Ok(answer) = &operation.outcome else {
+    let Outcome::Ok(response) = &operation.outcome else {
         return None;
     };
-    Some(match answer {
-        Answer::MemberList(answer) => &answer.members,
-        Answer::MemberAdd(answer) => &answer.members,
-        Answer::MemberUpdate(answer) => &answer.members,
-        Answer::MemberPromote(answer) => &answer.members,
-        Answer::MemberRemove(answer) => {
+    Some(match response {
+        Response::MemberList(response) => &response.members,
+        Response::MemberAdd(response) => &response.members,
+        Response::MemberUpdate(response) => &response.members,
+        Response::MemberPromote(response) => &response.members,
+        Response::MemberRemove(response) => {
             // A member that removes itself may respond with a stale list.
             let is_itself = matches!(
                 &operation.request,
-                Request::MemberRemove(removed) if removed.id == answer.header.unwrap_or_default().member_id
+                Request::MemberRemove(removed) if removed.id == response.header.unwrap_or_default().member_id
             );
-            return (!is_itself).then_some(&answer.members);
+            return (!is_itself).then_some(&response.members);
         }
         _ => return None,
     })
@@ -130,7 +130,7 @@ struct Cluster {
 impl Cluster {
     /// Checks that an addition assigns a new ID.
     fn addition(&mut self, operation: &Operation, judgement: &mut Judgement) {
-        let Outcome::Ok(Answer::MemberAdd(added)) = &operation.outcome else {
+        let Outcome::Ok(Response::MemberAdd(added)) = &operation.outcome else {
             return;
         };
         let id = added.member.as_ref().map_or(0, |member| member.id);
@@ -333,8 +333,8 @@ fn judge_end(
         |event| matches!(event, MemberEvent::Started { .. }),
         removal.returned,
     );
-    let served = history.answered().find(|(op, answer)| {
-        answer.header().member_id == id && started.is_some_and(|started| op.called > started)
+    let served = history.successes().find(|(op, response)| {
+        response.header().member_id == id && started.is_some_and(|started| op.called > started)
     });
     if let Some((served, _)) = served {
         let what = format!("member {id:x} served a request after it was removed and restarted");

@@ -25,7 +25,7 @@ const PROMISE: &str =
 const TOO_LARGE: [i32; 2] = [3, 8];
 
 /// Minimum percentage of other clients' calls that get any response before their timeout. Checked from 100 calls on.
-const ANSWERED: usize = 95;
+const SUCCESS_PERCENT_MIN: usize = 95;
 
 /// With a shorter election timeout, a busy host alone can cause elections.
 const STABLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,11 +59,11 @@ pub fn judge(history: &History, election: Duration) -> Judgement {
     }
     if let Some((from, to)) = span {
         let others = history
-            .answered()
+            .successes()
             .filter(|(op, _)| op.workload != WORKLOAD && from <= op.called && op.returned <= to);
         judgement.count("others served meanwhile", others.count());
         let alone = QuietPeriods::new(history, from, to);
-        others_are_answered(&alone, &mut judgement);
+        others_are_served(&alone, &mut judgement);
         if election >= STABLE_ELECTION_TIMEOUT {
             leaders_stay(&alone, &mut judgement);
         }
@@ -121,24 +121,24 @@ fn gave_up(op: &Operation) -> bool {
     matches!(&op.outcome, Outcome::Unknown(error) if error.message == NO_RESPONSE)
 }
 
-fn others_are_answered(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
+fn others_are_served(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
     let operations = alone.history.operations.iter();
     let others: Vec<&Operation> = operations
         .filter(|op| op.workload != WORKLOAD && needs_quorum(op))
         .filter(|op| alone.spans(op.called, op.returned) && !alone.recovers(op.member, op.called))
         .collect();
-    let unanswered: Vec<&Operation> = others.iter().filter(|op| gave_up(op)).copied().collect();
+    let timed_out: Vec<&Operation> = others.iter().filter(|op| gave_up(op)).copied().collect();
     judgement.count("others under load alone", others.len());
-    if others.len() < 100 || unanswered.len() * 100 <= others.len() * (100 - ANSWERED) {
+    if others.len() < 100 || timed_out.len() * 100 <= others.len() * (100 - SUCCESS_PERCENT_MIN) {
         return;
     }
     let what = format!(
         "of {} calls by other clients during the overload, {} timed out",
         others.len(),
-        unanswered.len()
+        timed_out.len()
     );
-    let some = unanswered.iter().take(10).map(|op| op.id);
-    judgement.violated(Violation::new(what).by(some).at(unanswered[0].returned));
+    let some = timed_out.iter().take(10).map(|op| op.id);
+    judgement.violated(Violation::new(what).by(some).at(timed_out[0].returned));
 }
 
 fn leaders_stay(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
@@ -203,7 +203,7 @@ fn too_large(op: &Operation, judgement: &mut Judgement) {
 mod tests {
     use super::*;
     use crate::check::testing::{fault, leads, operation};
-    use crate::history::{Answer, Error, Phase, Record};
+    use crate::history::{Error, Phase, Record, Response};
     use baton_proto::etcdserverpb as pb;
 
     fn judged(bytes: usize, outcome: Outcome) -> Judgement {
@@ -219,14 +219,14 @@ mod tests {
 
     /// Returns a minute of overload in which some calls of other clients time out, with a status every two seconds from a
     /// leader of each given term.
-    fn load(unanswered: u64, terms: &[u64], more: Vec<Record>) -> Judgement {
+    fn load(timed_out: u64, terms: &[u64], more: Vec<Record>) -> Judgement {
         let put = |workload: &str, id, during, outcome| {
             let request = pb::PutRequest::default();
             Record::Operation(operation(workload, id, during, request, outcome))
         };
         let mut records = vec![put(WORKLOAD, 1, 0..60 * SECOND, taken())];
         for id in 0..200 {
-            let outcome = match id < unanswered {
+            let outcome = match id < timed_out {
                 true => Outcome::Unknown(Error::new(4, NO_RESPONSE)),
                 false => taken(),
             };
@@ -265,7 +265,7 @@ mod tests {
         ];
         assert_eq!(load(0, &[3, 3, 4], isolated).violations, []);
         let (request, during) = (pb::MoveLeaderRequest::default(), 21 * SECOND..23 * SECOND);
-        let outcome = Outcome::Ok(Answer::MoveLeader(pb::MoveLeaderResponse::default()));
+        let outcome = Outcome::Ok(Response::MoveLeader(pb::MoveLeaderResponse::default()));
         let moved = Record::Operation(operation("maintenance", 1000, during, request, outcome));
         assert_eq!(load(0, &[3, 3, 4], vec![moved]).violations, []);
     }
@@ -275,7 +275,7 @@ mod tests {
     }
 
     fn taken() -> Outcome {
-        Outcome::Ok(Answer::Put(pb::PutResponse::default()))
+        Outcome::Ok(Response::Put(pb::PutResponse::default()))
     }
 
     #[test]

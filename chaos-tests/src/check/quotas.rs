@@ -17,7 +17,7 @@ use super::effects;
 use super::event_log::{self, EventLog};
 use super::timing::Timing;
 use crate::client::QUOTA_EXCEEDED;
-use crate::history::{Answer, History, Operation, Outcome, Request};
+use crate::history::{History, Operation, Outcome, Request, Response};
 use crate::model::{FIRST_REVISION, covers};
 use crate::verdict::{Judgement, Violation};
 
@@ -83,7 +83,7 @@ impl Quota<'_> {
 /// Judges a history. Facts: `changes of usage`, `refusals`, `pushes refused`, `listings`, `jobs removed from a full queue`.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    let quotas = history.answered().filter_map(|(op, _)| match &op.request {
+    let quotas = history.successes().filter_map(|(op, _)| match &op.request {
         Request::SetQuota(request) => Some(Quota(request)),
         _ => None,
     });
@@ -121,7 +121,7 @@ pub fn judge(history: &History) -> Judgement {
                     continue;
                 }
             }
-            Outcome::Ok(Answer::ListQuotas(listing)) => {
+            Outcome::Ok(Response::ListQuotas(listing)) => {
                 judgement.count("listings", 1);
                 let is_exact = |sizes: &Sizes| {
                     let mut all = quotas.iter();
@@ -251,7 +251,7 @@ mod tests {
                 max_bytes: Some(100),
                 ..Default::default()
             };
-            let done = Outcome::Ok(Answer::SetQuota(v1::SetQuotaResponse::default()));
+            let done = Outcome::Ok(Response::SetQuota(v1::SetQuotaResponse::default()));
             records.push(call(1, set, done));
         }
         for (revision, key) in (2_i64..).zip(keys) {
@@ -345,7 +345,7 @@ mod tests {
             };
             let queue = "q".into();
             let quotas = vec![of_prefix, v1::Quota { queue, ..limits }];
-            let listed = Outcome::Ok(Answer::ListQuotas(v1::ListQuotasResponse { quotas }));
+            let listed = Outcome::Ok(Response::ListQuotas(v1::ListQuotasResponse { quotas }));
             let listing = call(150, v1::ListQuotasRequest::default(), listed);
             assert_eq!(violations(&["a/1"], [listing]), expected);
         }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::effects::{self, Kind};
 use super::known_revisions::KnownRevisions;
-use crate::history::{Answer, History, Member, MemberEvent, Nanos, Operation};
+use crate::history::{History, Member, MemberEvent, Nanos, Operation, Response};
 use crate::verdict::{Judgement, Violation};
 
 /// The checker's name.
@@ -37,8 +37,8 @@ pub fn judge(history: &History) -> Judgement {
 fn against_the_floor(history: &History, judgement: &mut Judgement) {
     let known = KnownRevisions::of(history);
     let mut reads: BTreeMap<Member, usize> = BTreeMap::new();
-    for (operation, answer) in history.answered() {
-        let revision = answer.header().revision;
+    for (operation, response) in history.successes() {
+        let revision = response.header().revision;
         let floor = known.before(operation.called);
         let (fact, kept, what) = match effects::kind(operation) {
             Some(Kind::Write) => ("writes ordered", revision > floor, "wrote"),
@@ -49,9 +49,9 @@ fn against_the_floor(history: &History, judgement: &mut Judgement) {
         *reads.entry(operation.member).or_default() += usize::from(fact == READS);
         if !kept {
             let proof = history
-                .answered()
-                .find(|(op, answer)| {
-                    op.returned < operation.called && answer.header().revision == floor
+                .successes()
+                .find(|(op, response)| {
+                    op.returned < operation.called && response.header().revision == floor
                 })
                 .map(|(op, _)| op.id);
             judgement.violated(
@@ -87,7 +87,7 @@ struct HighWaterMarks {
 
 enum Moment<'a> {
     Called(&'a Operation),
-    Returned(&'a Operation, &'a Answer),
+    Returned(&'a Operation, &'a Response),
     Restarted(Member),
     /// A new member is about to start on this machine.
     Replaced(Member),
@@ -106,10 +106,10 @@ fn per_member(history: &History, judgement: &mut Judgement) {
         };
         moments.push((step.at, 0, moment));
     }
-    for (operation, answer) in history.answered() {
+    for (operation, response) in history.successes() {
         if effects::kind(operation).is_some() {
             moments.push((operation.called, 1, Moment::Called(operation)));
-            moments.push((operation.returned, 2, Moment::Returned(operation, answer)));
+            moments.push((operation.returned, 2, Moment::Returned(operation, response)));
         }
     }
     moments.sort_by_key(|(at, order, _)| (*at, *order));
@@ -138,8 +138,8 @@ fn per_member(history: &History, judgement: &mut Judgement) {
                 let floor = (shown.since, shown.revision, shown.term, shown.by);
                 floors.insert(operation.id, floor);
             }
-            Moment::Returned(operation, answer) => {
-                let header = answer.header();
+            Moment::Returned(operation, response) => {
+                let header = response.header();
                 let shown = members.entry(operation.member).or_default();
                 let Some((since, revision, term, by)) = floors.remove(&operation.id) else {
                     continue;

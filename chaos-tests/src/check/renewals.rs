@@ -12,7 +12,7 @@ use super::fault_spans::stalled;
 use super::lease::account::{Account, accounts};
 use super::timing::Timing;
 use crate::client::NO_RESPONSE;
-use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, nanos};
+use crate::history::{History, Nanos, Operation, Outcome, Request, Response, nanos};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::members::MEMBERS;
 use crate::workload::neighbour;
@@ -84,7 +84,7 @@ fn first_refused<'a>(
         let is_timely = op.called + MARGIN <= deadline;
         judgement.count("timely", usize::from(is_timely));
         match &op.outcome {
-            Outcome::Ok(Answer::LeaseKeepAlive(answer)) if answer.ttl > 0 => {
+            Outcome::Ok(Response::LeaseKeepAlive(response)) if response.ttl > 0 => {
                 (acknowledged, deadline) = (op.called, op.called + ttl);
             }
             Outcome::Ok(_) => return is_timely.then_some((acknowledged, op)),
@@ -137,17 +137,17 @@ mod tests {
 
     fn ttl(ttl: i64) -> Outcome {
         let (header, id) = (None, ID);
-        let answer = pb::LeaseKeepAliveResponse { header, id, ttl };
-        Outcome::Ok(Answer::LeaseKeepAlive(answer))
+        let response = pb::LeaseKeepAliveResponse { header, id, ttl };
+        Outcome::Ok(Response::LeaseKeepAlive(response))
     }
 
-    fn unanswered(ms: u64) -> Record {
+    fn without_response(ms: u64) -> Record {
         renewal(ms, Outcome::Unknown(Error::new(4, NO_RESPONSE)))
     }
 
     /// Counts violations for a lease of 3 s that is granted at 20 s and reported gone at 24 s.
     fn violations(records: impl IntoIterator<Item = Record>) -> usize {
-        let granted = Outcome::Ok(Answer::LeaseGrant(pb::LeaseGrantResponse {
+        let granted = Outcome::Ok(Response::LeaseGrant(pb::LeaseGrantResponse {
             id: ID,
             ttl: 3,
             ..Default::default()
@@ -158,7 +158,7 @@ mod tests {
     }
 
     fn timely() -> [Record; 3] {
-        [21_000, 22_000, 23_000].map(unanswered)
+        [21_000, 22_000, 23_000].map(without_response)
     }
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_holder_that_renews_late_may_lose_its_lease() {
-        assert_eq!(violations([22_000, 23_000].map(unanswered)), 0);
+        assert_eq!(violations([22_000, 23_000].map(without_response)), 0);
         assert_eq!(violations([renewal(21_000, ttl(3))]), 0);
     }
 

@@ -7,9 +7,9 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;
 use pb::range_request::SortTarget;
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 
-use crate::history::{Answer, Request, executed_ops};
+use crate::history::{Request, Response, executed_ops};
 use crate::model::sort_keys;
 
 /// Formats a key-value pair.
@@ -38,24 +38,24 @@ fn one_told(kv: Option<&KeyValue>) -> String {
 pub fn range(
     request: &pb::RangeRequest,
     model: &pb::RangeResponse,
-    answer: &pb::RangeResponse,
+    actual: &pb::RangeResponse,
 ) -> Result<(), String> {
-    if model.count != answer.count {
+    if model.count != actual.count {
         return Err(format!(
             "has count {}, expected {}",
-            answer.count, model.count
+            actual.count, model.count
         ));
     }
-    if model.more != answer.more {
+    if model.more != actual.more {
         return Err(format!(
             "has more = {}, expected {}",
-            answer.more, model.more
+            actual.more, model.more
         ));
     }
-    if !kvs_agree(request, &model.kvs, &answer.kvs, model.more) {
+    if !kvs_agree(request, &model.kvs, &actual.kvs, model.more) {
         return Err(format!(
             "has {}, expected {}",
-            all_told(&answer.kvs),
+            all_told(&actual.kvs),
             all_told(&model.kvs)
         ));
     }
@@ -65,7 +65,7 @@ pub fn range(
 fn kvs_agree(
     request: &pb::RangeRequest,
     model: &[KeyValue],
-    answer: &[KeyValue],
+    actual: &[KeyValue],
     cut: bool,
 ) -> bool {
     let plain = |kvs: &[KeyValue]| -> Vec<KeyValue> {
@@ -77,18 +77,18 @@ fn kvs_agree(
         }
         kvs
     };
-    let (model, answer) = (plain(model), plain(answer));
-    if model == answer {
+    let (model, actual) = (plain(model), plain(actual));
+    if model == actual {
         return true;
     }
     // Values that the response omits cannot be compared.
     let ties =
         request.sort_target() != SortTarget::Key && !(request.keys_only && by_value(request));
-    if !ties || model.len() != answer.len() {
+    if !ties || model.len() != actual.len() {
         return false;
     }
     let keys = sort_keys(request, &model);
-    if keys != sort_keys(request, &answer) {
+    if keys != sort_keys(request, &actual) {
         return false;
     }
     // Which of several tied keys the limit cuts off is unspecified.
@@ -101,7 +101,7 @@ fn kvs_agree(
         kept.sort_by(|a, b| a.key.cmp(&b.key));
         kept
     };
-    within(&model) == within(&answer)
+    within(&model) == within(&actual)
 }
 
 fn by_value(request: &pb::RangeRequest) -> bool {
@@ -109,13 +109,13 @@ fn by_value(request: &pb::RangeRequest) -> bool {
 }
 
 /// Compares a put response with the model's.
-pub fn put(model: &pb::PutResponse, answer: &pb::PutResponse) -> Result<(), String> {
-    if model.prev_kv == answer.prev_kv {
+pub fn put(model: &pb::PutResponse, actual: &pb::PutResponse) -> Result<(), String> {
+    if model.prev_kv == actual.prev_kv {
         return Ok(());
     }
     Err(format!(
         "has the previous value {}, expected {}",
-        one_told(answer.prev_kv.as_ref()),
+        one_told(actual.prev_kv.as_ref()),
         one_told(model.prev_kv.as_ref())
     ))
 }
@@ -123,18 +123,18 @@ pub fn put(model: &pb::PutResponse, answer: &pb::PutResponse) -> Result<(), Stri
 /// Compares a delete response with the model's.
 pub fn delete_range(
     model: &pb::DeleteRangeResponse,
-    answer: &pb::DeleteRangeResponse,
+    actual: &pb::DeleteRangeResponse,
 ) -> Result<(), String> {
-    if model.deleted != answer.deleted {
+    if model.deleted != actual.deleted {
         return Err(format!(
             "reports {} deleted keys, expected {}",
-            answer.deleted, model.deleted
+            actual.deleted, model.deleted
         ));
     }
-    if model.prev_kvs != answer.prev_kvs {
+    if model.prev_kvs != actual.prev_kvs {
         return Err(format!(
             "has the previous values {}, expected {}",
-            all_told(&answer.prev_kvs),
+            all_told(&actual.prev_kvs),
             all_told(&model.prev_kvs)
         ));
     }
@@ -145,45 +145,45 @@ pub fn delete_range(
 pub fn txn(
     request: &pb::TxnRequest,
     model: &pb::TxnResponse,
-    answer: &pb::TxnResponse,
+    actual: &pb::TxnResponse,
 ) -> Result<(), String> {
-    if model.succeeded != answer.succeeded {
+    if model.succeeded != actual.succeeded {
         return Err(format!(
             "took the {} branch, expected the {} branch",
-            word(answer.succeeded),
+            word(actual.succeeded),
             word(model.succeeded)
         ));
     }
-    if model.responses.len() != answer.responses.len() {
+    if model.responses.len() != actual.responses.len() {
         return Err(format!(
             "has {} responses, expected {}",
-            answer.responses.len(),
+            actual.responses.len(),
             model.responses.len()
         ));
     }
-    let ops = executed_ops(request, answer).zip(&model.responses);
-    for (number, ((op, answer), model)) in ops.enumerate() {
-        let agreed = match (&op.request, &model.response, &answer.response) {
+    let ops = executed_ops(request, actual).zip(&model.responses);
+    for (number, ((op, actual), model)) in ops.enumerate() {
+        let agreed = match (&op.request, &model.response, &actual.response) {
             (
                 Some(Op::RequestRange(request)),
-                Some(OpAnswer::ResponseRange(model)),
-                Some(OpAnswer::ResponseRange(answer)),
-            ) => range(request, model, answer),
+                Some(OpResponse::ResponseRange(model)),
+                Some(OpResponse::ResponseRange(actual)),
+            ) => range(request, model, actual),
             (
                 Some(Op::RequestPut(_)),
-                Some(OpAnswer::ResponsePut(model)),
-                Some(OpAnswer::ResponsePut(answer)),
-            ) => put(model, answer),
+                Some(OpResponse::ResponsePut(model)),
+                Some(OpResponse::ResponsePut(actual)),
+            ) => put(model, actual),
             (
                 Some(Op::RequestDeleteRange(_)),
-                Some(OpAnswer::ResponseDeleteRange(model)),
-                Some(OpAnswer::ResponseDeleteRange(answer)),
-            ) => delete_range(model, answer),
+                Some(OpResponse::ResponseDeleteRange(model)),
+                Some(OpResponse::ResponseDeleteRange(actual)),
+            ) => delete_range(model, actual),
             (
                 Some(Op::RequestTxn(request)),
-                Some(OpAnswer::ResponseTxn(model)),
-                Some(OpAnswer::ResponseTxn(answer)),
-            ) => txn(request, model, answer),
+                Some(OpResponse::ResponseTxn(model)),
+                Some(OpResponse::ResponseTxn(actual)),
+            ) => txn(request, model, actual),
             _ => Err("has a response type that does not match the request".into()),
         };
         agreed.map_err(|how| format!("has a result for its operation {number} that {how}"))?;
@@ -196,17 +196,21 @@ fn word(succeeded: bool) -> &'static str {
 }
 
 /// Compares any key-value response with the model's.
-pub fn answer(request: &Request, model: &Answer, answer: &Answer) -> Result<(), String> {
-    match (request, model, answer) {
-        (Request::Range(request), Answer::Range(model), Answer::Range(answer)) => {
-            range(request, model, answer)
+pub fn compare_response(
+    request: &Request,
+    model: &Response,
+    actual: &Response,
+) -> Result<(), String> {
+    match (request, model, actual) {
+        (Request::Range(request), Response::Range(model), Response::Range(actual)) => {
+            range(request, model, actual)
         }
-        (Request::Put(_), Answer::Put(model), Answer::Put(answer)) => put(model, answer),
-        (Request::DeleteRange(_), Answer::DeleteRange(model), Answer::DeleteRange(answer)) => {
-            delete_range(model, answer)
+        (Request::Put(_), Response::Put(model), Response::Put(actual)) => put(model, actual),
+        (Request::DeleteRange(_), Response::DeleteRange(model), Response::DeleteRange(actual)) => {
+            delete_range(model, actual)
         }
-        (Request::Txn(request), Answer::Txn(model), Answer::Txn(answer)) => {
-            txn(request, model, answer)
+        (Request::Txn(request), Response::Txn(model), Response::Txn(actual)) => {
+            txn(request, model, actual)
         }
         _ => Err("has a response type that does not match the request".into()),
     }

@@ -15,7 +15,7 @@ use super::effects::{self, Kind};
 use super::event_log::{self, EventLog, Revision};
 use super::known_revisions::KnownRevisions;
 use super::response_match::{self, told};
-use crate::history::{Answer, History, Operation, Outcome, Request};
+use crate::history::{History, Operation, Outcome, Request, Response};
 use crate::model::{Change, Model};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::recipes;
@@ -42,7 +42,7 @@ pub fn judge(history: &History) -> Judgement {
     let claims = claims(history, &mut judgement);
     let known = KnownRevisions::of(history);
     let model = Replay::new(history, &known, &claims, &mut judgement).replay(&witness);
-    compare_answers(history, &model, &mut judgement);
+    compare_responses(history, &model, &mut judgement);
     judgement
 }
 
@@ -52,9 +52,9 @@ fn claims<'a>(
     judgement: &mut Judgement,
 ) -> BTreeMap<i64, Vec<&'a Operation>> {
     let mut claims: BTreeMap<i64, Vec<&Operation>> = BTreeMap::new();
-    for (operation, answer) in history.answered() {
+    for (operation, response) in history.successes() {
         if effects::kind(operation) == Some(Kind::Write) {
-            let revision = answer.header().revision;
+            let revision = response.header().revision;
             claims.entry(revision).or_default().push(operation);
             judgement.count("writes acknowledged", 1);
         }
@@ -207,9 +207,9 @@ impl<'a> Replay<'a> {
         let mut draft = self.model.draft(base);
         let evaluated = effects::evaluate(&claim.request, &mut draft);
         let wrong = match (evaluated, &claim.outcome) {
-            (Some(Ok(model)), Outcome::Ok(answer)) => {
+            (Some(Ok(model)), Outcome::Ok(response)) => {
                 if draft.into_changes() == changes {
-                    response_match::answer(&claim.request, &model, answer).err()
+                    response_match::compare_response(&claim.request, &model, response).err()
                 } else {
                     Some(format!(
                         "does not match the events of that revision: {}",
@@ -273,9 +273,9 @@ impl<'a> Replay<'a> {
         let mut hints = String::new();
         let mut operations = Vec::new();
         for operation in &self.history.operations {
-            if let (Request::LeaseRevoke(revoke), Outcome::Ok(answer)) =
+            if let (Request::LeaseRevoke(revoke), Outcome::Ok(response)) =
                 (&operation.request, &operation.outcome)
-                && answer.header().revision == revision
+                && response.header().revision == revision
             {
                 operations.push(operation.id);
                 let all = self.model.scan(b"\0", b"\0", revision - 1);
@@ -299,8 +299,11 @@ impl<'a> Replay<'a> {
             }
             operations.push(operation.id);
             let outcome = match &operation.outcome {
-                Outcome::Ok(answer) => {
-                    format!("was acknowledged at revision {}", answer.header().revision)
+                Outcome::Ok(response) => {
+                    format!(
+                        "was acknowledged at revision {}",
+                        response.header().revision
+                    )
                 }
                 Outcome::Failed(_) => "failed".into(),
                 Outcome::Unknown(_) => {
@@ -331,28 +334,30 @@ fn is_put(event: &Event) -> bool {
 }
 
 /// Compares every response that created no revision with the model at its revision.
-fn compare_answers(history: &History, model: &Model, judgement: &mut Judgement) {
+fn compare_responses(history: &History, model: &Model, judgement: &mut Judgement) {
     let mut later = 0;
-    for (operation, answer) in history.answered() {
+    for (operation, response) in history.successes() {
         match effects::kind(operation) {
             Some(Kind::Read | Kind::SerializableRead) => {}
             Some(Kind::Write) | None => continue,
         }
-        let revision = answer.header().revision;
+        let revision = response.header().revision;
         if revision > model.revision() {
             later += 1;
             continue;
         }
         judgement.count("reads compared", 1);
-        if let Answer::Txn(answer) = answer
-            && !answer.succeeded
+        if let Response::Txn(response) = response
+            && !response.succeeded
         {
             judgement.count("comparisons that failed", 1);
         }
         let mut draft = model.draft(revision);
         let wrong = match effects::evaluate(&operation.request, &mut draft) {
             Some(Ok(_)) if revision < 1 => Some("has no revision".into()),
-            Some(Ok(model)) => response_match::answer(&operation.request, &model, answer).err(),
+            Some(Ok(model)) => {
+                response_match::compare_response(&operation.request, &model, response).err()
+            }
             Some(Err(refusal)) => Some(format!("should have failed at that revision: {refusal:?}")),
             None => None,
         };

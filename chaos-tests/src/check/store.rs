@@ -50,10 +50,10 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
             _ => {}
         }
     }
-    for (op, answer) in history.answered().filter(|(op, _)| op.workload == BULK) {
+    for (op, response) in history.successes().filter(|(op, _)| op.workload == BULK) {
         match &op.request {
             Request::Txn(_) => judgement.count("large writes", 1),
-            Request::Range(read) if read.revision < answer.header().revision => {
+            Request::Range(read) if read.revision < response.header().revision => {
                 judgement.count("old values read", 1);
             }
             _ => {}

@@ -5,8 +5,8 @@ use std::ops::Range;
 use baton_proto::etcdserverpb as pb;
 
 use crate::history::{
-    Answer, FaultStep, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Phase, Record,
-    Request,
+    FaultStep, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Phase, Record, Request,
+    Response,
 };
 use crate::plan::{Plan, Server};
 use crate::workload::kv_ops::put;
@@ -73,11 +73,11 @@ pub fn leads(member: Member, term: u64, at: Nanos) -> Record {
 
 /// A write of `a` that was acknowledged at a revision.
 pub fn put_acknowledged(revision: i64, returned: Nanos) -> Operation {
-    let answer = pb::PutResponse {
+    let response = pb::PutResponse {
         header: Some(header(1, revision)),
         prev_kv: None,
     };
-    let outcome = Outcome::Ok(Answer::Put(answer));
+    let outcome = Outcome::Ok(Response::Put(response));
     operation("register", 1, 0..returned, put("a", "", 0), outcome)
 }
 

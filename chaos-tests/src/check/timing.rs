@@ -109,9 +109,9 @@ impl Timing {
 
 fn called(history: &History) -> Vec<(i64, Nanos)> {
     let mut called: Vec<(i64, Nanos)> = history
-        .answered()
+        .successes()
         .filter(|(op, _)| is_linearizable(&op.request))
-        .map(|(op, answer)| (answer.header().revision, op.called))
+        .map(|(op, response)| (response.header().revision, op.called))
         .collect();
     called.sort_unstable();
     let mut latest = 0;

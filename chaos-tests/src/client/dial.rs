@@ -188,11 +188,11 @@ impl Service<Request<Body>> for Connection {
             if let Some(token) = &token {
                 request.headers_mut().insert("token", token.clone());
             }
-            let answer = channel.call(request).await?;
-            if is_unknown(answer.headers()) {
+            let response = channel.call(request).await?;
+            if is_unknown(response.headers()) {
                 login.forget(token);
             }
-            Ok(answer)
+            Ok(response)
         }
         .boxed()
     }
@@ -211,8 +211,8 @@ impl Login {
             password: password_of(&self.user),
         };
         match AuthClient::new(channel).authenticate(request).await {
-            Ok(answer) => {
-                let token = HeaderValue::try_from(answer.into_inner().token);
+            Ok(response) => {
+                let token = HeaderValue::try_from(response.into_inner().token);
                 let token =
                     token.map_err(|_| Status::internal("the auth token is not valid ASCII"))?;
                 tokens.lock().insert(self.user.clone(), token.clone());

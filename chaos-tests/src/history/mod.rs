@@ -100,7 +100,7 @@ pub struct Operation {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// The call succeeded with this response.
-    Ok(Answer),
+    Ok(Response),
     /// The call definitely had no effect.
     Failed(Error),
     /// Indeterminate: the call may have taken effect, may do so later, or never.
@@ -127,9 +127,9 @@ impl Error {
 }
 
 macro_rules! calls {
-    (@header $answer:ident) => { $answer.header.unwrap_or_default() };
-    (@header $answer:ident headerless) => {{ let _ = $answer; pb::ResponseHeader::default() }};
-    ($($(#[$doc:meta])* $name:ident($request:ty, $answer:ty) $($headerless:ident)?,)*) => {
+    (@header $response:ident) => { $response.header.unwrap_or_default() };
+    (@header $response:ident headerless) => {{ let _ = $response; pb::ResponseHeader::default() }};
+    ($($(#[$doc:meta])* $name:ident($request:ty, $response:ty) $($headerless:ident)?,)*) => {
         /// A request to a member.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
@@ -138,7 +138,7 @@ macro_rules! calls {
         /// The response to the [`Request`] variant of the same name.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
-        pub enum Answer { $($(#[$doc])* $name($answer),)* }
+        pub enum Response { $($(#[$doc])* $name($response),)* }
 
         impl Request {
             /// Returns the variant's name.
@@ -147,10 +147,10 @@ macro_rules! calls {
             }
         }
 
-        impl Answer {
+        impl Response {
             /// Returns the response header, which is all zero if the server sent none.
             pub fn header(&self) -> pb::ResponseHeader {
-                match self { $(Self::$name(answer) => calls!(@header answer $($headerless)?),)* }
+                match self { $(Self::$name(response) => calls!(@header response $($headerless)?),)* }
             }
         }
 
@@ -729,9 +729,9 @@ impl History {
     }
 
     /// Returns the successful operations with their responses.
-    pub fn answered(&self) -> impl Iterator<Item = (&Operation, &Answer)> {
+    pub fn successes(&self) -> impl Iterator<Item = (&Operation, &Response)> {
         self.operations.iter().filter_map(|op| match &op.outcome {
-            Outcome::Ok(answer) => Some((op, answer)),
+            Outcome::Ok(response) => Some((op, response)),
             Outcome::Failed(_) | Outcome::Unknown(_) => None,
         })
     }

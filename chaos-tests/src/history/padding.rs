@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 use baton_proto::etcdserverpb::request_op::Request as Op;
-use baton_proto::etcdserverpb::response_op::Response;
+use baton_proto::etcdserverpb::response_op::Response as OpResponse;
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use rand::RngCore;
 
-use super::{Answer, Outcome, Record, Request, WatchEvent};
+use super::{Outcome, Record, Request, Response, WatchEvent};
 use crate::seed;
 
 /// Suffix of every large value. Random, so that the store cannot compress it.
@@ -30,10 +30,10 @@ pub fn strip_padding(record: &mut Record) {
                 }
             }
             match &mut operation.outcome {
-                Outcome::Ok(Answer::Range(range)) => range.kvs.iter_mut().for_each(strip_pair),
-                Outcome::Ok(Answer::Txn(txn)) => {
+                Outcome::Ok(Response::Range(range)) => range.kvs.iter_mut().for_each(strip_pair),
+                Outcome::Ok(Response::Txn(txn)) => {
                     for op in &mut txn.responses {
-                        if let Some(Response::ResponseDeleteRange(deleted)) = &mut op.response {
+                        if let Some(OpResponse::ResponseDeleteRange(deleted)) = &mut op.response {
                             deleted.prev_kvs.iter_mut().for_each(strip_pair);
                         }
                     }

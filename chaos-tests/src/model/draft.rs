@@ -7,9 +7,9 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 
-use super::range::{answer, number};
+use super::range::{build_response, number};
 use super::{Change, Model, covers};
 
 /// Why a request is rejected without any change.
@@ -117,7 +117,7 @@ impl<'a> Draft<'a> {
                 .cloned()
                 .collect(),
         };
-        Ok(answer(request, kvs))
+        Ok(build_response(request, kvs))
     }
 
     /// Evaluates a write.
@@ -180,12 +180,12 @@ impl<'a> Draft<'a> {
         let mut responses = Vec::new();
         for op in branch(request, succeeded) {
             let response = match op.request.as_ref().ok_or(Refusal::KeyNotFound)? {
-                Op::RequestRange(range) => OpAnswer::ResponseRange(self.range(range)?),
-                Op::RequestPut(put) => OpAnswer::ResponsePut(self.put(put)?),
+                Op::RequestRange(range) => OpResponse::ResponseRange(self.range(range)?),
+                Op::RequestPut(put) => OpResponse::ResponsePut(self.put(put)?),
                 Op::RequestDeleteRange(delete) => {
-                    OpAnswer::ResponseDeleteRange(self.delete_range(delete))
+                    OpResponse::ResponseDeleteRange(self.delete_range(delete))
                 }
-                Op::RequestTxn(nested) => OpAnswer::ResponseTxn(self.perform(nested, branches)?),
+                Op::RequestTxn(nested) => OpResponse::ResponseTxn(self.perform(nested, branches)?),
             };
             responses.push(pb::ResponseOp {
                 response: Some(response),

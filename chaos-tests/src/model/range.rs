@@ -15,7 +15,7 @@ pub enum SortKey {
 }
 
 /// Builds the response to `request` from the keys in its range, given in key order. The header is not set.
-pub(super) fn answer(request: &pb::RangeRequest, kvs: Vec<KeyValue>) -> pb::RangeResponse {
+pub(super) fn build_response(request: &pb::RangeRequest, kvs: Vec<KeyValue>) -> pb::RangeResponse {
     let count = number(kvs.len());
     if request.count_only {
         return pb::RangeResponse {

@@ -28,8 +28,8 @@ fn everything() -> pb::RangeRequest {
     }
 }
 
-fn values(answer: &pb::RangeResponse) -> Vec<&[u8]> {
-    answer.kvs.iter().map(|kv| &kv.value[..]).collect()
+fn values(response: &pb::RangeResponse) -> Vec<&[u8]> {
+    response.kvs.iter().map(|kv| &kv.value[..]).collect()
 }
 
 fn put(key: &'static str, value: &'static str) -> pb::RequestOp {
@@ -63,12 +63,12 @@ fn a_limit_without_an_order_is_applied_before_a_sort_target() {
         sort_target: SortTarget::Mod as i32,
         ..everything()
     };
-    let answer = model.draft(4).range(&request).expect("an answer");
-    assert_eq!(values(&answer), [b"2"], "the older of the first two keys");
+    let response = model.draft(4).range(&request).expect("an answer");
+    assert_eq!(values(&response), [b"2"], "the older of the first two keys");
     request.sort_order = SortOrder::Ascend as i32;
-    let answer = model.draft(4).range(&request).expect("an answer");
-    assert_eq!(values(&answer), [b"1"], "the oldest of all");
-    assert_eq!((answer.more, answer.count), (true, 3));
+    let response = model.draft(4).range(&request).expect("an answer");
+    assert_eq!(values(&response), [b"1"], "the oldest of all");
+    assert_eq!((response.more, response.count), (true, 3));
 }
 
 #[test]
@@ -79,9 +79,9 @@ fn a_count_leaves_filters_and_limits_out() {
         limit: 1,
         ..everything()
     };
-    let answer = model.draft(4).range(&request).expect("an answer");
-    assert_eq!(values(&answer), [b"2"]);
-    assert_eq!((answer.more, answer.count), (true, 3));
+    let response = model.draft(4).range(&request).expect("an answer");
+    assert_eq!(values(&response), [b"2"]);
+    assert_eq!((response.more, response.count), (true, 3));
 }
 
 #[test]
@@ -117,9 +117,10 @@ fn comparisons_inside_do_not_see_what_was_written_before_them() {
         ..Default::default()
     };
     let mut draft = model.draft(2);
-    let answer = draft.txn(&request).expect("an answer");
-    let Some(pb::response_op::Response::ResponseRange(seen)) = &answer.responses[2].response else {
-        panic!("not a range: {answer:?}");
+    let response = draft.txn(&request).expect("an answer");
+    let Some(pb::response_op::Response::ResponseRange(seen)) = &response.responses[2].response
+    else {
+        panic!("not a range: {response:?}");
     };
     assert_eq!(values(seen), [&b"2"[..], b"seen as before"]);
     assert_eq!(draft.into_changes().len(), 2);
@@ -141,7 +142,7 @@ fn a_missing_key_compares_with_zero_but_has_no_value() {
         model
             .draft(1)
             .txn(&request)
-            .is_ok_and(|answer| answer.succeeded)
+            .is_ok_and(|response| response.succeeded)
     };
     assert!(holds(TargetUnion::Version(0)));
     assert!(holds(TargetUnion::ModRevision(0)));

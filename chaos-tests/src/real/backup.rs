@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 
 use super::node::Node;
 use crate::client::{Dial, ROOT};
-use crate::history::{Answer, MemberEvent, Operation, Outcome, Record, Recorder};
+use crate::history::{MemberEvent, Operation, Outcome, Record, Recorder, Response};
 use crate::model::FIRST_REVISION;
 
 /// Workload name in histories.
@@ -53,7 +53,7 @@ pub async fn take(node: &Node, dial: &Dial, recorder: &Recorder) -> Result<u64> 
                 ..Default::default()
             }
             .into(),
-            outcome: Outcome::Ok(Answer::Range(keys)),
+            outcome: Outcome::Ok(Response::Range(keys)),
         })),
         Err(error) => node.record(MemberEvent::Inconsistent(format!(
             "invalid backup: {error}"

@@ -149,7 +149,7 @@ impl Cluster {
             node.start()?;
         }
         for node in voters() {
-            if !node.answers(START_TIMEOUT).await {
+            if !node.responds_within(START_TIMEOUT).await {
                 bail!(
                     "m{} is not ready{}: {}",
                     node.member,

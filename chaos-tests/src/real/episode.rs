@@ -292,7 +292,7 @@ async fn recover(cluster: &Cluster) {
     let began = Instant::now();
     let left = || RECOVERY_TIMEOUT.saturating_sub(began.elapsed());
     for node in &cluster.nodes {
-        node.answers(left()).await;
+        node.responds_within(left()).await;
     }
     cluster.await_leader(left()).await;
 }

@@ -9,7 +9,7 @@ use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder};
 const EVERY: u64 = 16;
 
 #[derive(Deserialize)]
-struct Answer {
+struct HashResponse {
     hashes: Vec<Hash>,
 }
 
@@ -53,11 +53,11 @@ impl Hashes {
             self.shown = false;
             return;
         }
-        let Ok(answer) = serde_json::from_str::<Answer>(&body) else {
+        let Ok(response) = serde_json::from_str::<HashResponse>(&body) else {
             return;
         };
-        let last = answer.hashes.last().map_or(0, |hash| hash.index);
-        for hash in answer.hashes {
+        let last = response.hashes.last().map_or(0, |hash| hash.index);
+        for hash in response.hashes {
             let worth_it = hash.index % EVERY == 0 || hash.index == last;
             if let (true, Ok(value)) = (worth_it, u64::from_str_radix(&hash.hash, 16)) {
                 recorder.add(Record::Member(MemberStep {

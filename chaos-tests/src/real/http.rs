@@ -40,12 +40,12 @@ async fn send(member: Member, method: &str, path: &str, headers: &str) -> Result
         // In this HTTP version, the response ends when the connection closes.
         let request = format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        anyhow::Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        anyhow::Ok(response)
     };
-    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await??;
-    let (head, body) = answer
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await??;
+    let (head, body) = response
         .split_once("\r\n\r\n")
         .context("invalid HTTP response")?;
     let status = head

@@ -438,7 +438,7 @@ impl Node {
         let mut client = MaintenanceClient::new(channel);
         let asked = client.status(pb::StatusRequest::default());
         match tokio::time::timeout(RESPONSE_TIMEOUT, asked).await {
-            Ok(answer) => Ok(answer?.into_inner()),
+            Ok(response) => Ok(response?.into_inner()),
             Err(_) => Err(Status::deadline_exceeded(NO_RESPONSE)),
         }
     }
@@ -449,14 +449,14 @@ impl Node {
     }
 
     /// Waits for the member to answer a status request. Returns false if it exits, or after `limit`.
-    pub async fn answers(&self, limit: Duration) -> bool {
-        let answers = || async {
+    pub async fn responds_within(&self, limit: Duration) -> bool {
+        let is_responsive = || async {
             match self.runs() {
                 true => self.status().await.is_ok().then_some(true),
                 false => Some(false),
             }
         };
-        until(limit, answers).await.unwrap_or(false)
+        until(limit, is_responsive).await.unwrap_or(false)
     }
 
     /// Records the notable lines that were logged since the last scan.

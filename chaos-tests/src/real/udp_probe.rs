@@ -66,12 +66,12 @@ impl ProbeResult {
 
 /// Sends datagrams and waits for them.
 pub async fn send(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
-    let (answer, answered) = oneshot::channel();
+    let (reply_tx, reply_rx) = oneshot::channel();
     // The thread changes its network namespace, so it cannot come from a pool.
     thread::Builder::new()
         .name("crossing".into())
-        .spawn(move || answer.send(run_probe(from, to, burst)))?;
-    answered.await.context("the probe thread has exited")?
+        .spawn(move || reply_tx.send(run_probe(from, to, burst)))?;
+    reply_rx.await.context("the probe thread has exited")?
 }
 
 fn run_probe(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {

@@ -8,10 +8,10 @@ use baton_proto::mvccpb::KeyValue;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 use tonic::Code;
 
-use crate::history::{Answer, Error, Nanos, Outcome, Request, WatchEvent};
+use crate::history::{Error, Nanos, Outcome, Request, Response, WatchEvent};
 use crate::plan::{DiskKind, Fault, Plan};
 
 /// Length in characters above which a key or value is truncated.
@@ -303,7 +303,7 @@ pub fn request(request: &Request) -> String {
 /// Describes an outcome in one line.
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Ok(answer) => self::answer(answer),
+        Outcome::Ok(response) => self::format_response(response),
         Outcome::Failed(error) => format!("failed: {}", self::error(error)),
         Outcome::Unknown(error) => format!("unknown: {}", self::error(error)),
     }
@@ -314,16 +314,16 @@ pub fn error(error: &Error) -> String {
     format!("{:?}, {}", Code::from_i32(error.code), error.message)
 }
 
-fn answer(answer: &Answer) -> String {
-    match answer {
-        Answer::Range(a) => found(a),
-        Answer::Put(_) => "done".into(),
-        Answer::DeleteRange(a) => format!("{} deleted", a.deleted),
-        Answer::Txn(a) => txn_answer(a),
-        Answer::LeaseGrant(a) => format!("lease {:x} for {} s", a.id, a.ttl),
-        Answer::LeaseKeepAlive(a) if a.ttl == 0 => "no such lease".into(),
-        Answer::LeaseKeepAlive(a) => format!("{} s from now", a.ttl),
-        Answer::LeaseTimeToLive(a) => {
+fn format_response(response: &Response) -> String {
+    match response {
+        Response::Range(a) => found(a),
+        Response::Put(_) => "done".into(),
+        Response::DeleteRange(a) => format!("{} deleted", a.deleted),
+        Response::Txn(a) => txn_response(a),
+        Response::LeaseGrant(a) => format!("lease {:x} for {} s", a.id, a.ttl),
+        Response::LeaseKeepAlive(a) if a.ttl == 0 => "no such lease".into(),
+        Response::LeaseKeepAlive(a) => format!("{} s from now", a.ttl),
+        Response::LeaseTimeToLive(a) => {
             let keys: Vec<String> = a.keys.iter().map(|key| text(key)).collect();
             format!(
                 "{} s of {} s left; keys: {}",
@@ -332,25 +332,25 @@ fn answer(answer: &Answer) -> String {
                 keys.join(", ")
             )
         }
-        Answer::LeaseLeases(a) => plural(a.leases.len(), "lease"),
-        Answer::Lock(a) => format!("held by {}", text(&a.key)),
-        Answer::Campaign(a) => format!("leads by {}", leader_key(a.leader.as_ref())),
-        Answer::Leader(a) => a.kv.as_ref().map_or("nobody".into(), pair),
-        Answer::Status(a) => format!(
+        Response::LeaseLeases(a) => plural(a.leases.len(), "lease"),
+        Response::Lock(a) => format!("held by {}", text(&a.key)),
+        Response::Campaign(a) => format!("leads by {}", leader_key(a.leader.as_ref())),
+        Response::Leader(a) => a.kv.as_ref().map_or("nobody".into(), pair),
+        Response::Status(a) => format!(
             "leader {:x}, term {}, applied {}",
             a.leader, a.raft_term, a.raft_applied_index
         ),
-        Answer::HashKv(a) => format!("hash {:08x} from {}", a.hash, a.compact_revision),
-        Answer::Alarm(a) => plural(a.alarms.len(), "alarm"),
-        Answer::MemberList(a) => ids(&a.members),
-        Answer::MemberAdd(a) => {
+        Response::HashKv(a) => format!("hash {:08x} from {}", a.hash, a.compact_revision),
+        Response::Alarm(a) => plural(a.alarms.len(), "alarm"),
+        Response::MemberList(a) => ids(&a.members),
+        Response::MemberAdd(a) => {
             let id = a.member.as_ref().map_or(0, |member| member.id);
             format!("member {id:x}; members: {}", ids(&a.members))
         }
-        Answer::MemberRemove(a) => format!("done; members: {}", ids(&a.members)),
-        Answer::MemberUpdate(a) => format!("done; members: {}", ids(&a.members)),
-        Answer::MemberPromote(a) => format!("done; members: {}", ids(&a.members)),
-        Answer::ListQuotas(a) => {
+        Response::MemberRemove(a) => format!("done; members: {}", ids(&a.members)),
+        Response::MemberUpdate(a) => format!("done; members: {}", ids(&a.members)),
+        Response::MemberPromote(a) => format!("done; members: {}", ids(&a.members)),
+        Response::ListQuotas(a) => {
             let usages = a.quotas.iter().map(|quota| {
                 let (keys, bytes) = (quota.used_keys, quota.used_bytes);
                 format!(
@@ -360,28 +360,28 @@ fn answer(answer: &Answer) -> String {
             });
             usages.collect::<Vec<_>>().join("; ")
         }
-        Answer::PushJob(a) => format!("job {}", a.id),
-        Answer::TakeJobs(a) => plural(a.jobs.len(), "job"),
-        Answer::Compact(_)
-        | Answer::SetQuota(_)
-        | Answer::AcknowledgeJob(_)
-        | Answer::FailJob(_)
-        | Answer::LeaseRevoke(_)
-        | Answer::Unlock(_)
-        | Answer::Proclaim(_)
-        | Answer::Resign(_)
-        | Answer::Defragment(_)
-        | Answer::AuthEnable(_)
-        | Answer::UserAdd(_)
-        | Answer::UserDelete(_)
-        | Answer::UserChangePassword(_)
-        | Answer::UserGrantRole(_)
-        | Answer::UserRevokeRole(_)
-        | Answer::RoleAdd(_)
-        | Answer::RoleDelete(_)
-        | Answer::RoleGrantPermission(_)
-        | Answer::RoleRevokePermission(_)
-        | Answer::MoveLeader(_) => "done".into(),
+        Response::PushJob(a) => format!("job {}", a.id),
+        Response::TakeJobs(a) => plural(a.jobs.len(), "job"),
+        Response::Compact(_)
+        | Response::SetQuota(_)
+        | Response::AcknowledgeJob(_)
+        | Response::FailJob(_)
+        | Response::LeaseRevoke(_)
+        | Response::Unlock(_)
+        | Response::Proclaim(_)
+        | Response::Resign(_)
+        | Response::Defragment(_)
+        | Response::AuthEnable(_)
+        | Response::UserAdd(_)
+        | Response::UserDelete(_)
+        | Response::UserChangePassword(_)
+        | Response::UserGrantRole(_)
+        | Response::UserRevokeRole(_)
+        | Response::RoleAdd(_)
+        | Response::RoleDelete(_)
+        | Response::RoleGrantPermission(_)
+        | Response::RoleRevokePermission(_)
+        | Response::MoveLeader(_) => "done".into(),
     }
 }
 
@@ -551,20 +551,20 @@ fn compare(c: &pb::Compare) -> String {
     format!("{target} of {} {sign} {wanted}", keys(&c.key, &c.range_end))
 }
 
-fn txn_answer(a: &pb::TxnResponse) -> String {
-    let answers: Vec<String> = a
+fn txn_response(a: &pb::TxnResponse) -> String {
+    let responses: Vec<String> = a
         .responses
         .iter()
-        .map(|answer| match &answer.response {
-            Some(OpAnswer::ResponseRange(a)) => found(a),
-            Some(OpAnswer::ResponseDeleteRange(a)) => format!("{} deleted", a.deleted),
-            Some(OpAnswer::ResponseTxn(a)) => txn_answer(a),
-            Some(OpAnswer::ResponsePut(_)) => "done".into(),
+        .map(|response| match &response.response {
+            Some(OpResponse::ResponseRange(a)) => found(a),
+            Some(OpResponse::ResponseDeleteRange(a)) => format!("{} deleted", a.deleted),
+            Some(OpResponse::ResponseTxn(a)) => txn_response(a),
+            Some(OpResponse::ResponsePut(_)) => "done".into(),
             None => String::new(),
         })
         .collect();
     let branch = if a.succeeded { "then" } else { "else" };
-    format!("{branch} {{ {} }}", answers.join("; "))
+    format!("{branch} {{ {} }}", responses.join("; "))
 }
 
 fn found(a: &pb::RangeResponse) -> String {

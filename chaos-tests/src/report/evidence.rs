@@ -96,10 +96,10 @@ fn writers(history: &History, revision: Option<i64>) -> Vec<&Operation> {
         effects::kind(operation) == Some(Kind::Write)
             || matches!(operation.request, Request::LeaseRevoke(_))
     };
-    let answered = history.answered().filter(|(operation, answer)| {
-        writes(operation) && Some(answer.header().revision) == revision
+    let succeeded = history.successes().filter(|(operation, response)| {
+        writes(operation) && Some(response.header().revision) == revision
     });
-    answered
+    succeeded
         .map(|(operation, _)| operation)
         .take(DRAWN_MAX)
         .collect()
@@ -176,7 +176,7 @@ fn row(operation: &Operation, anchored: &mut BTreeSet<u64>) -> Markup {
             td.tight { "c" (operation.client) " at m" (operation.member) }
             td { code { (describe::request(&operation.request)) } }
             td { code { (describe::outcome(&operation.outcome)) } }
-            td.n { @if let Outcome::Ok(answer) = &operation.outcome { (answer.header().revision) } }
+            td.n { @if let Outcome::Ok(response) = &operation.outcome { (response.header().revision) } }
         }
     }
 }

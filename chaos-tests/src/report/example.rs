@@ -7,8 +7,8 @@ use rand::rngs::SmallRng;
 use tonic::Code;
 
 use crate::history::{
-    Answer, Error, FaultStep, History, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome,
-    Phase, Record, Request, WatchEvent, WatchStep,
+    Error, FaultStep, History, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Phase,
+    Record, Request, Response, WatchEvent, WatchStep,
 };
 use crate::plan::Target::{Follower, Leader, Minority};
 use crate::plan::{DiskKind, Fault, Gate, Load, Plan, PlannedFault, Server, Workload};
@@ -70,7 +70,7 @@ pub fn verdict(plan: &Plan, history: &History) -> Verdict {
         "revision_order",
         "Revisions are unique, grow by one per changing request, and are the same on every member.",
     );
-    order.count("writes acknowledged", history.answered().count());
+    order.count("writes acknowledged", history.successes().count());
     order.count("events replayed", 9211);
     let mut real_time = Judgement::new(
         "real_time",
@@ -105,7 +105,7 @@ pub fn verdict(plan: &Plan, history: &History) -> Verdict {
 
 fn revision(operation: &Operation) -> i64 {
     match &operation.outcome {
-        Outcome::Ok(answer) => answer.header().revision,
+        Outcome::Ok(response) => response.header().revision,
         Outcome::Failed(_) | Outcome::Unknown(_) => 0,
     }
 }
@@ -255,7 +255,7 @@ fn operations(records: &mut Vec<Record>) {
         let member = rng.random_range(1..=3);
         let (took, outcome) = latency_and_failure(&mut rng, member, at);
         let request = request(&mut rng, workload, id);
-        let outcome = outcome.unwrap_or_else(|| Outcome::Ok(answer(&request, at, id)));
+        let outcome = outcome.unwrap_or_else(|| Outcome::Ok(build_response(&request, at, id)));
         let unknown = matches!(outcome, Outcome::Unknown(_));
         records.push(Record::Operation(Operation {
             id,
@@ -286,7 +286,7 @@ fn operations(records: &mut Vec<Record>) {
             ..Default::default()
         }
         .into(),
-        outcome: Outcome::Ok(Answer::Range(pb::RangeResponse::default())),
+        outcome: Outcome::Ok(Response::Range(pb::RangeResponse::default())),
     }));
 }
 
@@ -321,18 +321,18 @@ fn request(rng: &mut SmallRng, workload: &str, id: u64) -> Request {
     kv_ops::put(&key, format!("{workload}/{id} {HARMFUL}"), 0).into()
 }
 
-fn answer(request: &Request, at: Nanos, id: u64) -> Answer {
+fn build_response(request: &Request, at: Nanos, id: u64) -> Response {
     let revision = i64::try_from(at / MS / 3).unwrap();
     let header = Some(pb::ResponseHeader {
         revision,
         ..Default::default()
     });
     match request {
-        Request::Put(_) => Answer::Put(pb::PutResponse {
+        Request::Put(_) => Response::Put(pb::PutResponse {
             header,
             ..Default::default()
         }),
-        Request::Range(r) => Answer::Range(pb::RangeResponse {
+        Request::Range(r) => Response::Range(pb::RangeResponse {
             header,
             kvs: vec![KeyValue {
                 key: r.key.clone(),
@@ -343,7 +343,7 @@ fn answer(request: &Request, at: Nanos, id: u64) -> Answer {
             more: false,
             count: 1,
         }),
-        _ => Answer::LeaseKeepAlive(pb::LeaseKeepAliveResponse {
+        _ => Response::LeaseKeepAlive(pb::LeaseKeepAliveResponse {
             header,
             id: 0x1234,
             ttl: 5,

@@ -253,17 +253,17 @@ fn leader_cell(timeline: &Timeline<'_>, column: usize) -> char {
 }
 
 fn calls_cell(calls: &[&Operation]) -> char {
-    let unanswered = calls
+    let failed = calls
         .iter()
-        .filter(|operation| !answered(&operation.outcome))
+        .filter(|operation| !was_served(&operation.outcome))
         .count();
     if calls.is_empty() {
         return ' ';
     }
-    if unanswered == calls.len() {
+    if failed == calls.len() {
         return 'X';
     }
-    if unanswered > 0 {
+    if failed > 0 {
         return 'x';
     }
     let slowest = calls
@@ -279,7 +279,7 @@ fn calls_cell(calls: &[&Operation]) -> char {
 
 /// Returns whether the member responded. A rejection based on the store's state counts, because it shows that the member is
 /// serving.
-fn answered(outcome: &Outcome) -> bool {
+fn was_served(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Ok(_) => true,
         Outcome::Failed(error) => !matches!(

@@ -136,8 +136,8 @@ impl Totals {
 /// Returns the latency of a call that got a response and does not block by design.
 pub fn latency(operation: &Operation) -> Option<Nanos> {
     let waits = matches!(operation.request, Request::Lock(_) | Request::Campaign(_));
-    let answered = matches!(operation.outcome, Outcome::Ok(_));
-    (answered && !waits).then(|| operation.returned.saturating_sub(operation.called))
+    let succeeded = matches!(operation.outcome, Outcome::Ok(_));
+    (succeeded && !waits).then(|| operation.returned.saturating_sub(operation.called))
 }
 
 /// Sorts `values` and returns the given percentile.

@@ -3,13 +3,13 @@
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 use rand::rngs::SmallRng;
 
-use super::edit::{change_answer, draw};
+use super::edit::{change_response, draw};
 use crate::check::append;
 use crate::check::effects;
-use crate::history::{Answer, Error, History, Operation, Outcome, Request};
+use crate::history::{Error, History, Operation, Outcome, Request, Response};
 use crate::workload::append::APPEND;
 
 mutations! {
@@ -31,8 +31,8 @@ fn change_list(
     rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &Bytes, &mut Vec<String>) -> bool,
 ) -> Option<()> {
-    change_answer(history, rng, |operation, answer| {
-        lists(answer).any(|(key, value)| {
+    change_response(history, rng, |operation, response| {
+        lists(response).any(|(key, value)| {
             let text = String::from_utf8_lossy(value).into_owned();
             let mut elements: Vec<String> = text.split(',').map(str::to_owned).collect();
             let changed = change(operation, key, &mut elements);
@@ -43,13 +43,13 @@ fn change_list(
 }
 
 /// Returns the lists in a response, with their keys.
-fn lists(answer: &mut Answer) -> impl Iterator<Item = (&Bytes, &mut Bytes)> {
-    let responses = match answer {
-        Answer::Txn(answer) => &mut answer.responses[..],
+fn lists(response: &mut Response) -> impl Iterator<Item = (&Bytes, &mut Bytes)> {
+    let responses = match response {
+        Response::Txn(response) => &mut response.responses[..],
         _ => &mut [],
     };
     let kvs = responses.iter_mut().flat_map(|op| match &mut op.response {
-        Some(OpAnswer::ResponseRange(answer)) => &mut answer.kvs[..],
+        Some(OpResponse::ResponseRange(response)) => &mut response.kvs[..],
         _ => &mut [],
     });
     kvs.filter(|kv| kv.key.starts_with(APPEND.as_bytes()))
@@ -99,10 +99,10 @@ fn last_element(list: &[u8]) -> String {
 
 /// Lists that an operation appended to.
 fn appended(operation: &Operation) -> Vec<(Bytes, String)> {
-    let Outcome::Ok(Answer::Txn(answer)) = &operation.outcome else {
+    let Outcome::Ok(Response::Txn(response)) = &operation.outcome else {
         return Vec::new();
     };
-    if !answer.succeeded {
+    if !response.succeeded {
         return Vec::new();
     }
     let puts = effects::writes_of(&operation.request).puts;
@@ -116,8 +116,8 @@ fn appended(operation: &Operation) -> Vec<(Bytes, String)> {
 /// Returns every element that any client read.
 fn read(history: &History) -> Vec<String> {
     let mut elements = Vec::new();
-    for (_, answer) in history.answered() {
-        for (_, value) in lists(&mut answer.clone()) {
+    for (_, response) in history.successes() {
+        for (_, value) in lists(&mut response.clone()) {
             let text = String::from_utf8_lossy(value).into_owned();
             elements.extend(text.split(',').map(str::to_owned));
         }
@@ -168,7 +168,7 @@ fn skew(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         .map(appended)
         .filter(|appended| appended.len() > 1)
         .collect();
-    change_answer(history, rng, |operation, answer| {
+    change_response(history, rng, |operation, response| {
         let reads_only = match &operation.request {
             Request::Txn(request) => request
                 .success
@@ -176,7 +176,7 @@ fn skew(history: &mut History, rng: &mut SmallRng) -> Option<()> {
                 .all(|op| matches!(op.request, Some(Op::RequestRange(_)))),
             _ => false,
         };
-        let ends: Vec<(Bytes, String)> = lists(answer)
+        let ends: Vec<(Bytes, String)> = lists(response)
             .map(|(key, value)| (key.clone(), last_element(value)))
             .collect();
         let both = pairs.iter().any(|pair| {
@@ -186,7 +186,7 @@ fn skew(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         if !reads_only || !both {
             return false;
         }
-        let Some((_, value)) = lists(answer).next() else {
+        let Some((_, value)) = lists(response).next() else {
             return false;
         };
         let text = String::from_utf8_lossy(value).into_owned();

@@ -9,7 +9,7 @@ use rand::seq::IteratorRandom;
 use super::edit::revision_of;
 use crate::check::{autopilot, fault_spans, hashes, leaders, liveness};
 use crate::history::{
-    Answer, Error, History, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request,
+    Error, History, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request, Response,
     WatchEvent,
 };
 use crate::workload::final_reads::FINAL;
@@ -160,25 +160,25 @@ fn applied_otherwise(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 fn change_final(
     history: &mut History,
     rng: &mut SmallRng,
-    change: impl Fn(&mut Answer) -> bool,
+    change: impl Fn(&mut Response) -> bool,
 ) -> Option<()> {
     let member = any_member(rng);
     let mut changed = false;
     for op in &mut history.operations {
         if op.workload == FINAL
             && op.member == member
-            && let Outcome::Ok(answer) = &mut op.outcome
+            && let Outcome::Ok(response) = &mut op.outcome
         {
-            changed |= change(answer);
+            changed |= change(response);
         }
     }
     changed.then_some(())
 }
 
 fn keys_part(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_final(history, rng, |answer| match answer {
-        Answer::HashKv(answer) => {
-            answer.hash ^= 1;
+    change_final(history, rng, |response| match response {
+        Response::HashKv(response) => {
+            response.hash ^= 1;
             true
         }
         _ => false,
@@ -186,8 +186,8 @@ fn keys_part(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 fn another_leader(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_final(history, rng, |answer| match answer {
-        Answer::Status(status) => {
+    change_final(history, rng, |response| match response {
+        Response::Status(status) => {
             status.leader += 1;
             true
         }
@@ -197,7 +197,7 @@ fn another_leader(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 
 fn no_leader(history: &mut History, _: &mut SmallRng) -> Option<()> {
     for operation in &mut history.operations {
-        if let Outcome::Ok(Answer::Status(status)) = &mut operation.outcome {
+        if let Outcome::Ok(Response::Status(status)) = &mut operation.outcome {
             status.leader = 0;
         }
     }
@@ -205,8 +205,8 @@ fn no_leader(history: &mut History, _: &mut SmallRng) -> Option<()> {
 }
 
 fn stays_behind(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_final(history, rng, |answer| match answer {
-        Answer::Status(status) => {
+    change_final(history, rng, |response| match response {
+        Response::Status(status) => {
             if let Some(header) = &mut status.header {
                 header.revision -= 7;
             }
@@ -246,10 +246,12 @@ fn hangs(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 
 fn blind_witness(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let member = any_member(rng);
-    let writes = history.answered().filter_map(|(op, answer)| match answer {
-        Answer::Put(_) if op.workload == FINAL => Some(answer.header().revision),
-        _ => None,
-    });
+    let writes = history
+        .successes()
+        .filter_map(|(op, response)| match response {
+            Response::Put(_) if op.workload == FINAL => Some(response.header().revision),
+            _ => None,
+        });
     let last = writes.max().unwrap_or_default();
     history.watches.retain(|step| {
         let newest = match &step.step {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::edit::{add_revision, change_answer, change_events, draw, model, revision_of};
+use super::edit::{add_revision, change_events, change_response, draw, model, revision_of};
 use crate::check::creators::Creators;
 use crate::check::deleters::{Deleters, place};
 use crate::check::lease::account::accounts;
@@ -18,7 +18,7 @@ use crate::check::timing::Timing;
 use crate::check::wait_queue::{Waiter, lines};
 use crate::check::{election, event_log, exclusion, lease, renewals, waiters};
 use crate::history::{
-    Answer, Error, History, HoldEnd, MemberEvent, Nanos, Operation, Outcome, Request, nanos,
+    Error, History, HoldEnd, MemberEvent, Nanos, Operation, Outcome, Request, Response, nanos,
 };
 use crate::model::FIRST_REVISION;
 use crate::workload::{self, kv_ops};
@@ -31,9 +31,9 @@ mutations! {
         "a key outlives its lease" => leave_key,
         "a lease is renewed after it was revoked" => renew_revoked,
         "a member reports a live lease as expired" => say_gone,
-        "a member reports too short a remaining TTL" => |history, rng| change_left(history, rng, |answer| answer.ttl = 0),
+        "a member reports too short a remaining TTL" => |history, rng| change_left(history, rng, |response| response.ttl = 0),
         "a member reports too long a granted TTL" => |history, rng| {
-            change_left(history, rng, |answer| answer.granted_ttl += 1)
+            change_left(history, rng, |response| response.granted_ttl += 1)
         },
     }
     renewals::CHECKER {
@@ -47,9 +47,9 @@ mutations! {
     }
     exclusion::CHECKER {
         "two clients hold a lock at once" => hold_both,
-        "a lock is granted to a deleted key" => answer_gone,
-        "a lock is granted out of order" => answer_out_of_turn,
-        "a lock is granted to another lease" => answer_other,
+        "a lock is granted to a deleted key" => grant_to_deleted_key,
+        "a lock is granted out of order" => grant_out_of_turn,
+        "a lock is granted to another lease" => return_other_key,
         "a former holder's guarded write succeeds" => write_late,
         "a fencing token decreases" => token_back,
         "a fenced resource loses an update" => lose_update,
@@ -229,7 +229,7 @@ fn delay_revision(history: &mut History, revision: i64) {
         called,
         returned: called + 500_000,
         request: kv_ops::get("nothing").into(),
-        outcome: Outcome::Ok(Answer::Range(pb::RangeResponse {
+        outcome: Outcome::Ok(Response::Range(pb::RangeResponse {
             header: Some(header),
             ..Default::default()
         })),
@@ -254,8 +254,10 @@ fn end_early(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         .operations
         .iter_mut()
         .rfind(|op| match &op.outcome {
-            Outcome::Ok(Answer::LeaseGrant(granted)) => granted.id == lease,
-            Outcome::Ok(Answer::LeaseKeepAlive(renewed)) => renewed.id == lease && renewed.ttl > 0,
+            Outcome::Ok(Response::LeaseGrant(granted)) => granted.id == lease,
+            Outcome::Ok(Response::LeaseKeepAlive(renewed)) => {
+                renewed.id == lease && renewed.ttl > 0
+            }
             _ => false,
         })?;
     promise.called = known - 300_000_000;
@@ -282,9 +284,9 @@ fn leave_key(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 
 fn renew_revoked(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let accounts = accounts(history);
-    change_answer(history, rng, |op, answer| match answer {
-        Answer::LeaseKeepAlive(answer) if answer.ttl == 0 => {
-            let gone = accounts.get(&answer.id).and_then(|account| {
+    change_response(history, rng, |op, response| match response {
+        Response::LeaseKeepAlive(response) if response.ttl == 0 => {
+            let gone = accounts.get(&response.id).and_then(|account| {
                 let revoked = account
                     .revocations
                     .iter()
@@ -295,7 +297,7 @@ fn renew_revoked(history: &mut History, rng: &mut SmallRng) -> Option<()> {
             });
             let is_gone = gone.is_some_and(|gone| gone < op.called);
             if is_gone {
-                answer.ttl = 2;
+                response.ttl = 2;
             }
             is_gone
         }
@@ -311,16 +313,16 @@ fn refuse_timely_renewal(history: &mut History, rng: &mut SmallRng) -> Option<()
         .operations
         .retain(|op| !matches!(op.outcome, Outcome::Failed(_)));
     let accounts = accounts(history);
-    change_answer(history, rng, |op, answer| match answer {
-        Answer::LeaseKeepAlive(answer) if answer.ttl > 0 => {
-            let is_timely = accounts.get(&answer.id).is_some_and(|account| {
+    change_response(history, rng, |op, response| match response {
+        Response::LeaseKeepAlive(response) if response.ttl > 0 => {
+            let is_timely = accounts.get(&response.id).is_some_and(|account| {
                 let until = account.promised_before(op.called).unwrap_or_default();
                 account.is_single()
                     && op.called + renewals::MARGIN <= until
                     && !account.may_be_revoked_by(op.returned)
             });
             if is_timely {
-                answer.ttl = 0;
+                response.ttl = 0;
             }
             is_timely
         }
@@ -329,9 +331,9 @@ fn refuse_timely_renewal(history: &mut History, rng: &mut SmallRng) -> Option<()
 }
 
 fn say_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_left(history, rng, |answer| {
-        answer.ttl = -1;
-        answer.granted_ttl = 0;
+    change_left(history, rng, |response| {
+        response.ttl = -1;
+        response.granted_ttl = 0;
     })
 }
 
@@ -343,16 +345,16 @@ fn change_left(
 ) -> Option<()> {
     const SECOND: Nanos = 1_000_000_000;
     let accounts = accounts(history);
-    change_answer(history, rng, |op, answer| match answer {
-        Answer::LeaseTimeToLive(answer) if answer.ttl > 0 => {
-            let lives = accounts.get(&answer.id).is_some_and(|account| {
+    change_response(history, rng, |op, response| match response {
+        Response::LeaseTimeToLive(response) if response.ttl > 0 => {
+            let lives = accounts.get(&response.id).is_some_and(|account| {
                 let until = account.promised_before(op.called).unwrap_or_default();
                 account.is_single()
                     && op.returned + SECOND < until
                     && !account.may_be_revoked_by(op.returned)
             });
             if lives {
-                change(answer);
+                change(response);
             }
             lives
         }
@@ -361,7 +363,7 @@ fn change_left(
 }
 
 fn grant_twice(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    let is_grant = |op: &Operation| matches!(op.outcome, Outcome::Ok(Answer::LeaseGrant(_)));
+    let is_grant = |op: &Operation| matches!(op.outcome, Outcome::Ok(Response::LeaseGrant(_)));
     let at = draw(history, rng, is_grant)?;
     repeat(history, at);
     Some(())
@@ -375,8 +377,8 @@ fn list_less(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         .filter(|step| matches!(step.event, MemberEvent::Started { .. }))
         .map(|step| (step.member, step.at))
         .collect();
-    change_answer(history, rng, |op, answer| {
-        let Answer::LeaseLeases(list) = answer else {
+    change_response(history, rng, |op, response| {
+        let Response::LeaseLeases(list) = response else {
             return false;
         };
         let own = list.leases.iter().position(|lease| {
@@ -455,10 +457,10 @@ fn token_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     Some(())
 }
 
-fn answer_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+fn grant_to_deleted_key(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let end = event_log::gather(history).end();
-    change_answer(history, rng, |_, answer| match answer {
-        Answer::Lock(answer) => answer
+    change_response(history, rng, |_, response| match response {
+        Response::Lock(response) => response
             .header
             .as_mut()
             .map(|header| header.revision = end)
@@ -467,17 +469,17 @@ fn answer_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     })
 }
 
-fn answer_out_of_turn(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    let answered: BTreeSet<Bytes> = history
-        .answered()
-        .filter_map(|(_, answer)| match answer {
-            Answer::Lock(answer) => Some(answer.key.clone()),
+fn grant_out_of_turn(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let succeeded: BTreeSet<Bytes> = history
+        .successes()
+        .filter_map(|(_, response)| match response {
+            Response::Lock(response) => Some(response.key.clone()),
             _ => None,
         })
         .collect();
-    let waited = waited(history, rng, |place| answered.contains(&place.key))?;
-    change_answer(history, rng, |_, answer| match answer {
-        Answer::Lock(answer) if answer.key == waited.key => answer
+    let waited = waited(history, rng, |place| succeeded.contains(&place.key))?;
+    change_response(history, rng, |_, response| match response {
+        Response::Lock(response) if response.key == waited.key => response
             .header
             .as_mut()
             .map(|header| header.revision = waited.token)
@@ -486,10 +488,10 @@ fn answer_out_of_turn(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     })
 }
 
-fn answer_other(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |op, answer| match (&op.request, answer) {
-        (Request::Lock(request), Answer::Lock(answer)) => {
-            answer.key = place(&request.name, request.lease + 1);
+fn return_other_key(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    change_response(history, rng, |op, response| match (&op.request, response) {
+        (Request::Lock(request), Response::Lock(response)) => {
+            response.key = place(&request.name, request.lease + 1);
             true
         }
         _ => false,
@@ -572,8 +574,8 @@ fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         let first = first(place);
         let stays = |end| timing.not_before(end) > first;
         place.end.is_none_or(stays)
-            && history.answered().any(|(op, answer)| {
-                matches!(answer, Answer::Lock(lock) if lock.key == place.key)
+            && history.successes().any(|(op, response)| {
+                matches!(response, Response::Lock(lock) if lock.key == place.key)
                     && op.called < first
                     && first < op.returned
                     && timing.is_calm(first, op.returned)
@@ -623,7 +625,7 @@ fn win_gone(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         lease: place.lease,
         ..Default::default()
     };
-    history.operations[at].outcome = Outcome::Ok(Answer::Campaign(elections::CampaignResponse {
+    history.operations[at].outcome = Outcome::Ok(Response::Campaign(elections::CampaignResponse {
         leader: Some(leader),
         ..Default::default()
     }));
@@ -699,12 +701,12 @@ fn tell_invented(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 fn say_other_leads(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |_, answer| match answer {
-        Answer::Leader(answer) => {
-            if let Some(kv) = &mut answer.kv {
+    change_response(history, rng, |_, response| match response {
+        Response::Leader(response) => {
+            if let Some(kv) = &mut response.kv {
                 kv.create_revision -= 1;
             }
-            answer.kv.is_some()
+            response.kv.is_some()
         }
         _ => false,
     })

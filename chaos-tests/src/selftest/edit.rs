@@ -6,7 +6,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use crate::check::event_log;
-use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, WatchEvent};
+use crate::history::{History, Nanos, Operation, Outcome, Request, Response, WatchEvent};
 use crate::model::{Change, Draft, Model};
 
 /// Returns a random operation for which `wanted` holds.
@@ -21,17 +21,17 @@ pub fn draw(
 }
 
 /// Applies `change` to responses, starting at a random operation, until it reports a change.
-pub fn change_answer(
+pub fn change_response(
     history: &mut History,
     rng: &mut SmallRng,
-    mut change: impl FnMut(&Operation, &mut Answer) -> bool,
+    mut change: impl FnMut(&Operation, &mut Response) -> bool,
 ) -> Option<()> {
     let first = draw(history, rng, |_| true)?;
     let (before, after) = history.operations.split_at_mut(first);
     let changed = after.iter_mut().chain(before).any(|operation| {
         let seen = operation.clone();
         match &mut operation.outcome {
-            Outcome::Ok(answer) => change(&seen, answer),
+            Outcome::Ok(response) => change(&seen, response),
             Outcome::Failed(_) | Outcome::Unknown(_) => false,
         }
     });

@@ -9,7 +9,7 @@ use super::edit::{add_revision, change_events, draw, model, revision_of};
 use crate::check::effects::{self, Kind};
 use crate::check::known_revisions::KnownRevisions;
 use crate::check::revisions;
-use crate::history::{Answer, History, Operation, Outcome, Request};
+use crate::history::{History, Operation, Outcome, Request, Response};
 use crate::model::Change;
 
 mutations! {
@@ -35,8 +35,8 @@ mutations! {
 /// Picks the revision of an acknowledged transaction with more than one effect.
 fn several(history: &History, rng: &mut SmallRng) -> Option<i64> {
     let model = model(history);
-    let acknowledged = history.answered().filter_map(|(operation, answer)| {
-        let revision = answer.header().revision;
+    let acknowledged = history.successes().filter_map(|(operation, response)| {
+        let revision = response.header().revision;
         let wrote = effects::kind(operation) == Some(Kind::Write);
         (wrote && model.changes(revision).len() > 1).then_some(revision)
     });
@@ -151,13 +151,13 @@ fn wrong_event_before(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 fn forget_write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let end = model(history).revision();
     let at = draw(history, rng, |operation| {
-        matches!(&operation.outcome, Outcome::Ok(Answer::Put(answer))
-            if answer.header.unwrap_or_default().revision < end)
+        matches!(&operation.outcome, Outcome::Ok(Response::Put(response))
+            if response.header.unwrap_or_default().revision < end)
     })?;
-    let Outcome::Ok(answer) = &history.operations[at].outcome else {
+    let Outcome::Ok(response) = &history.operations[at].outcome else {
         return None;
     };
-    let forgotten = answer.header().revision;
+    let forgotten = response.header().revision;
     change_events(history, |events| {
         events.retain(|event| revision_of(event) != forgotten);
         for kv in events.iter_mut().filter_map(|event| event.kv.as_mut()) {

@@ -4,9 +4,9 @@ use baton_proto::etcdserverpb as pb;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::edit::{change_answer, draw};
+use super::edit::{change_response, draw};
 use crate::check::members::CHECKER;
-use crate::history::{Answer, History, MemberEvent, Nanos, Operation, Outcome, Request};
+use crate::history::{History, MemberEvent, Nanos, Operation, Outcome, Request, Response};
 
 mutations! {
     MEMBERS:
@@ -22,9 +22,9 @@ mutations! {
 }
 
 /// Returns the members in a list response that the checker verifies.
-fn listed(answer: &mut Answer) -> Option<&mut Vec<pb::Member>> {
-    match answer {
-        Answer::MemberList(list) => Some(&mut list.members),
+fn listed(response: &mut Response) -> Option<&mut Vec<pb::Member>> {
+    match response {
+        Response::MemberList(list) => Some(&mut list.members),
         _ => None,
     }
 }
@@ -33,10 +33,10 @@ fn listed(answer: &mut Answer) -> Option<&mut Vec<pb::Member>> {
 fn changed_before<'a>(
     history: &'a History,
     operation: &'a Operation,
-) -> impl Iterator<Item = (&'a Request, &'a Answer)> {
-    let answered = history.answered();
-    let before = answered.filter(|(op, _)| op.returned < operation.called);
-    before.map(|(op, answer)| (&op.request, answer))
+) -> impl Iterator<Item = (&'a Request, &'a Response)> {
+    let succeeded = history.successes();
+    let before = succeeded.filter(|(op, _)| op.returned < operation.called);
+    before.map(|(op, response)| (&op.request, response))
 }
 
 /// Returns the first member whose removal was acknowledged before an operation was invoked.
@@ -49,17 +49,18 @@ fn removed_before(history: &History, operation: &Operation) -> Option<u64> {
 
 fn forget(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let before = history.clone();
-    change_answer(history, rng, |operation, answer| {
+    change_response(history, rng, |operation, response| {
         let removals = before.operations.iter().filter_map(|op| match op.request {
             Request::MemberRemove(removed) if op.called < operation.returned => Some(removed.id),
             _ => None,
         });
         let removals: Vec<u64> = removals.collect();
-        let mut added = changed_before(&before, operation).filter_map(|(_, answer)| match answer {
-            Answer::MemberAdd(added) => added.member.as_ref().map(|member| member.id),
-            _ => None,
-        });
-        let (Some(members), Some(id)) = (listed(answer), added.find(|id| !removals.contains(id)))
+        let mut added =
+            changed_before(&before, operation).filter_map(|(_, response)| match response {
+                Response::MemberAdd(added) => added.member.as_ref().map(|member| member.id),
+                _ => None,
+            });
+        let (Some(members), Some(id)) = (listed(response), added.find(|id| !removals.contains(id)))
         else {
             return false;
         };
@@ -70,9 +71,9 @@ fn forget(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 
 fn come_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let before = history.clone();
-    change_answer(history, rng, |operation, answer| {
+    change_response(history, rng, |operation, response| {
         let removed = removed_before(&before, operation);
-        let (Some(members), Some(id)) = (listed(answer), removed) else {
+        let (Some(members), Some(id)) = (listed(response), removed) else {
             return false;
         };
         members.push(pb::Member {
@@ -84,28 +85,29 @@ fn come_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 fn appear(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |_, answer| {
+    change_response(history, rng, |_, response| {
         let stranger = pb::Member {
             id: 0xbad,
             ..Default::default()
         };
-        listed(answer)
+        listed(response)
             .map(|members| members.push(stranger))
             .is_some()
     })
 }
 
 fn lose_vote(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |_, answer| {
-        let member = listed(answer).and_then(|members| members.iter_mut().find(|m| !m.is_learner));
+    change_response(history, rng, |_, response| {
+        let member =
+            listed(response).and_then(|members| members.iter_mut().find(|m| !m.is_learner));
         member.map(|member| member.is_learner = true).is_some()
     })
 }
 
 fn reuse_id(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let before = history.clone();
-    change_answer(history, rng, |operation, answer| {
-        let Answer::MemberAdd(added) = answer else {
+    change_response(history, rng, |operation, response| {
+        let Response::MemberAdd(added) = response else {
             return false;
         };
         let removed = removed_before(&before, operation);
@@ -153,14 +155,14 @@ fn serve(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     history.members[end].event = MemberEvent::Started { pid: 99 };
     let since = history.members[end].at;
     let later = draw(history, rng, |op| {
-        op.called > since && matches!(&op.outcome, Outcome::Ok(Answer::Range(_)))
+        op.called > since && matches!(&op.outcome, Outcome::Ok(Response::Range(_)))
     });
-    let Some(Outcome::Ok(Answer::Range(answer))) =
+    let Some(Outcome::Ok(Response::Range(response))) =
         later.map(|at| &mut history.operations[at].outcome)
     else {
         return None;
     };
-    answer.header.get_or_insert_default().member_id = id;
+    response.header.get_or_insert_default().member_id = id;
     Some(())
 }
 

@@ -4,10 +4,10 @@ use baton_proto::etcdserverpb as pb;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::edit::{change_answer, draw, floor};
+use super::edit::{change_response, draw, floor};
 use crate::check::known_revisions::KnownRevisions;
 use crate::check::{effects, final_reads, old_revisions};
-use crate::history::{Answer, Error, History, Nanos, Outcome, Request};
+use crate::history::{Error, History, Nanos, Outcome, Request, Response};
 use crate::workload::final_reads::FINAL;
 
 /// The error for a compacted revision.
@@ -57,8 +57,8 @@ fn refuse_as_future(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 
 fn read_compacted(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let is_compacted = |revision: i64, at: Nanos| {
-        let mut answered = history.answered();
-        answered.any(|(op, _)| {
+        let mut succeeded = history.successes();
+        succeeded.any(|(op, _)| {
             matches!(&op.request, Request::Compact(compact) if compact.revision > revision)
                 && op.returned < at
         })
@@ -68,14 +68,14 @@ fn read_compacted(history: &mut History, rng: &mut SmallRng) -> Option<()> {
             if !range.serializable && is_compacted(range.revision, operation.called))
             && matches!(&operation.outcome, Outcome::Failed(error) if error.message == COMPACTED)
     })?;
-    history.operations[at].outcome = Outcome::Ok(Answer::Range(pb::RangeResponse::default()));
+    history.operations[at].outcome = Outcome::Ok(Response::Range(pb::RangeResponse::default()));
     Some(())
 }
 
 fn other_hash(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |operation, answer| match answer {
-        Answer::HashKv(answer) if operation.workload == FINAL => {
-            answer.hash ^= 1;
+    change_response(history, rng, |operation, response| match response {
+        Response::HashKv(response) if operation.workload == FINAL => {
+            response.hash ^= 1;
             true
         }
         _ => false,

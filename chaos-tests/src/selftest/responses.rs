@@ -8,12 +8,12 @@ use bytes::Bytes;
 use pb::range_request::SortTarget;
 use rand::rngs::SmallRng;
 
-use super::edit::{change_answer, draw, model};
+use super::edit::{change_response, draw, model};
 use crate::check::effects::{self, Kind};
 use crate::check::known_revisions::KnownRevisions;
 use crate::check::{linearizable, real_time, revisions};
 use crate::history::{
-    Answer, History, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request,
+    History, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request, Response,
 };
 use crate::model::covers;
 use crate::workload::register::REGISTER;
@@ -46,22 +46,22 @@ mutations! {
 }
 
 /// Returns the header of a key-value response.
-fn header(answer: &mut Answer) -> Option<&mut pb::ResponseHeader> {
-    match answer {
-        Answer::Range(answer) => answer.header.as_mut(),
-        Answer::Put(answer) => answer.header.as_mut(),
-        Answer::DeleteRange(answer) => answer.header.as_mut(),
-        Answer::Txn(answer) => answer.header.as_mut(),
+fn header(response: &mut Response) -> Option<&mut pb::ResponseHeader> {
+    match response {
+        Response::Range(response) => response.header.as_mut(),
+        Response::Put(response) => response.header.as_mut(),
+        Response::DeleteRange(response) => response.header.as_mut(),
+        Response::Txn(response) => response.header.as_mut(),
         _ => None,
     }
 }
 
 fn lower_revision(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |operation, answer| {
+    change_response(history, rng, |operation, response| {
         if effects::kind(operation) != Some(Kind::Write) {
             return false;
         }
-        header(answer).is_some_and(|header| {
+        header(response).is_some_and(|header| {
             header.revision -= 1;
             true
         })
@@ -74,19 +74,19 @@ fn change_range(
     rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &pb::RangeRequest, &mut pb::RangeResponse) -> bool,
 ) -> Option<()> {
-    change_answer(history, rng, |op, answer| match (&op.request, answer) {
-        (Request::Range(request), Answer::Range(answer)) => change(op, request, answer),
+    change_response(history, rng, |op, response| match (&op.request, response) {
+        (Request::Range(request), Response::Range(response)) => change(op, request, response),
         _ => false,
     })
 }
 
 fn old_value(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let model = model(history);
-    change_range(history, rng, |_, request, answer| {
+    change_range(history, rng, |_, request, response| {
         if request.keys_only || request.serializable {
             return false;
         }
-        let Some(kv) = answer.kvs.first_mut() else {
+        let Some(kv) = response.kvs.first_mut() else {
             return false;
         };
         let old = model.get(&kv.key, kv.mod_revision - 1);
@@ -95,35 +95,35 @@ fn old_value(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 fn leave_key_out(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_range(history, rng, |_, _, answer| answer.kvs.pop().is_some())
+    change_range(history, rng, |_, _, response| response.kvs.pop().is_some())
 }
 
 fn unsort(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_range(history, rng, |_, request, answer| {
-        if answer.kvs.len() < 2 || request.sort_target() != SortTarget::Key {
+    change_range(history, rng, |_, request, response| {
+        if response.kvs.len() < 2 || request.sort_target() != SortTarget::Key {
             return false;
         }
-        answer.kvs.swap(0, 1);
+        response.kvs.swap(0, 1);
         true
     })
 }
 
 fn miscount(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_range(history, rng, |_, _, answer| {
-        answer.count += 1;
+    change_range(history, rng, |_, _, response| {
+        response.count += 1;
         true
     })
 }
 
 fn no_more(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_range(history, rng, |_, _, answer| mem::take(&mut answer.more))
+    change_range(history, rng, |_, _, response| mem::take(&mut response.more))
 }
 
 fn wrong_before(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |_, answer| {
-        let before = match answer {
-            Answer::Put(answer) => answer.prev_kv.as_mut(),
-            Answer::DeleteRange(answer) => answer.prev_kvs.first_mut(),
+    change_response(history, rng, |_, response| {
+        let before = match response {
+            Response::Put(response) => response.prev_kv.as_mut(),
+            Response::DeleteRange(response) => response.prev_kvs.first_mut(),
             _ => None,
         };
         before.is_some_and(|before| {
@@ -134,24 +134,24 @@ fn wrong_before(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 fn miscount_deleted(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |_, answer| {
-        let Answer::DeleteRange(answer) = answer else {
+    change_response(history, rng, |_, response| {
+        let Response::DeleteRange(response) = response else {
             return false;
         };
-        answer.deleted += 1;
+        response.deleted += 1;
         true
     })
 }
 
 fn wrong_branch(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    change_answer(history, rng, |operation, answer| {
-        let Answer::Txn(answer) = answer else {
+    change_response(history, rng, |operation, response| {
+        let Response::Txn(response) = response else {
             return false;
         };
         if effects::kind(operation) == Some(Kind::Write) {
             return false;
         }
-        answer.succeeded = !answer.succeeded;
+        response.succeeded = !response.succeeded;
         true
     })
 }
@@ -161,7 +161,7 @@ fn read_again_at(history: &mut History, at: usize, revision: i64) -> Option<()> 
     let model = model(history);
     let operation = &mut history.operations[at];
     let mut draft = model.draft(revision);
-    let (Some(Ok(mut again)), Outcome::Ok(answer)) = (
+    let (Some(Ok(mut again)), Outcome::Ok(response)) = (
         effects::evaluate(&operation.request, &mut draft),
         &mut operation.outcome,
     ) else {
@@ -170,14 +170,14 @@ fn read_again_at(history: &mut History, at: usize, revision: i64) -> Option<()> 
     if !draft.into_changes().is_empty() {
         return None;
     }
-    let mut was = answer.header();
+    let mut was = response.header();
     was.revision = revision;
     match &mut again {
-        Answer::Range(again) => again.header = Some(was),
-        Answer::Txn(again) => again.header = Some(was),
+        Response::Range(again) => again.header = Some(was),
+        Response::Txn(again) => again.header = Some(was),
         _ => return None,
     }
-    *answer = again;
+    *response = again;
     Some(())
 }
 
@@ -208,13 +208,13 @@ fn go_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         let turns = turns.iter().filter(|step| step.member == operation.member);
         let turns = turns.map(|step| step.at);
         let since = turns.filter(|at| *at < operation.returned).max();
-        let answers = history.answered().filter(|(other, _)| {
+        let responses = history.successes().filter(|(other, _)| {
             other.member == operation.member
                 && Some(other.called) > since
                 && other.returned < operation.called
                 && effects::kind(other).is_some()
         });
-        let shown = answers.map(|(_, answer)| answer.header().revision);
+        let shown = responses.map(|(_, response)| response.header().revision);
         shown.max().unwrap_or_default()
     };
     let at = draw(history, rng, |operation| {
@@ -230,17 +230,17 @@ fn go_back(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 fn last_header(history: &mut History) -> Option<&mut pb::ResponseHeader> {
     let mut operations = history.operations.iter_mut();
     match &mut operations.rfind(|op| effects::kind(op).is_some())?.outcome {
-        Outcome::Ok(answer) => header(answer),
+        Outcome::Ok(response) => header(response),
         Outcome::Failed(_) | Outcome::Unknown(_) => None,
     }
 }
 
 /// Returns the invocation and acknowledgement times of the write of each revision.
 fn acknowledged(history: &History) -> BTreeMap<i64, (Nanos, Nanos)> {
-    let answered = history.answered();
-    let writes = answered.filter(|(op, _)| effects::kind(op) == Some(Kind::Write));
+    let succeeded = history.successes();
+    let writes = succeeded.filter(|(op, _)| effects::kind(op) == Some(Kind::Write));
     writes
-        .map(|(op, answer)| (answer.header().revision, (op.called, op.returned)))
+        .map(|(op, response)| (response.header().revision, (op.called, op.returned)))
         .collect()
 }
 
@@ -251,19 +251,19 @@ fn change_settled_read(
     mut change: impl FnMut(&Operation, &mut pb::RangeResponse) -> bool,
 ) -> Option<()> {
     let acknowledged = acknowledged(history);
-    change_range(history, rng, |operation, request, answer| {
+    change_range(history, rng, |operation, request, response| {
         let plain = pb::RangeRequest {
             key: request.key.clone(),
             ..Default::default()
         };
-        let [kv] = &answer.kvs[..] else {
+        let [kv] = &response.kvs[..] else {
             return false;
         };
         let written = acknowledged.get(&kv.mod_revision);
         *request == plain
             && kv.key.starts_with(REGISTER.as_bytes())
             && written.is_some_and(|(_, returned)| *returned < operation.called)
-            && change(operation, answer)
+            && change(operation, response)
     })
 }
 
@@ -271,8 +271,8 @@ fn overwritten(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let model = model(history);
     // An indeterminate write may be ordered after the write that seemed to overwrite it.
     let acknowledged = acknowledged(history);
-    change_settled_read(history, rng, |_, answer| {
-        let kv = &mut answer.kvs[0];
+    change_settled_read(history, rng, |_, response| {
+        let kv = &mut response.kvs[0];
         match model.get(&kv.key, kv.mod_revision - 1) {
             Some(old) if acknowledged.contains_key(&old.mod_revision) => {
                 *kv = old.clone();
@@ -295,8 +295,8 @@ fn not_found(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         let own = effects::writes_of(&op.request).deletions.into_iter();
         deletions.extend(own.map(|deletion| (deletion.clone(), op.called, over)));
     }
-    change_settled_read(history, rng, |read, answer| {
-        let kv = &answer.kvs[0];
+    change_settled_read(history, rng, |read, response| {
+        let kv = &response.kvs[0];
         let (written, _) = acknowledged[&kv.mod_revision];
         // A possible delete between the write and the read would explain a missing key.
         let may_be_gone = deletions.iter().any(|(deletion, called, over)| {
@@ -307,8 +307,8 @@ fn not_found(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         if may_be_gone {
             return false;
         }
-        answer.kvs.clear();
-        answer.count = 0;
+        response.kvs.clear();
+        response.count = 0;
         true
     })
 }

@@ -9,7 +9,7 @@ use tonic::Code;
 use super::edit::draw;
 use crate::check::known_revisions::KnownRevisions;
 use crate::check::roles::CHECKER;
-use crate::history::{Answer, Error, History, Nanos, Operation, Outcome, Request, WatchEvent};
+use crate::history::{Error, History, Nanos, Operation, Outcome, Request, Response, WatchEvent};
 use crate::workload::register::REGISTER;
 use crate::workload::roles::ROLES;
 
@@ -18,7 +18,7 @@ mutations! {
     CHECKER {
         "a user reads without permission" => read,
         "a user writes without permission" => write,
-        "a forbidden write with an unknown outcome is applied" => write_unanswered,
+        "a forbidden write with an unknown outcome is applied" => apply_unauthorized_write,
         "a permitted request is denied" => refuse,
         "a watch receives events after its permission is revoked" => tell,
         "a watch stays open after its permission is revoked" => go_on,
@@ -50,10 +50,10 @@ fn is_refused(operation: &Operation) -> bool {
 }
 
 /// Turns a request that was denied under stable permissions into a success.
-fn answer(
+fn allow_denied(
     history: &mut History,
     rng: &mut SmallRng,
-    answer: impl Fn(&Request, pb::ResponseHeader) -> Option<Answer>,
+    make_response: impl Fn(&Request, pb::ResponseHeader) -> Option<Response>,
 ) -> Option<()> {
     let known = KnownRevisions::of(history);
     let header = |operation: &Operation| pb::ResponseHeader {
@@ -62,18 +62,18 @@ fn answer(
     };
     let drawn = draw(history, rng, |operation| {
         is_refused(operation)
-            && answer(&operation.request, header(operation)).is_some()
+            && make_response(&operation.request, header(operation)).is_some()
             && is_settled(history, operation.called, operation.returned)
     });
     let operation = drawn.map(|at| &mut history.operations[at])?;
-    let given = answer(&operation.request, header(operation));
-    given.map(|answer| operation.outcome = Outcome::Ok(answer))
+    let given = make_response(&operation.request, header(operation));
+    given.map(|make_response| operation.outcome = Outcome::Ok(make_response))
 }
 
 fn read(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    answer(history, rng, |request, header| match request {
+    allow_denied(history, rng, |request, header| match request {
         Request::Range(range) if !range.serializable && range.range_end.is_empty() => {
-            Some(Answer::Range(pb::RangeResponse {
+            Some(Response::Range(pb::RangeResponse {
                 header: Some(header),
                 ..Default::default()
             }))
@@ -83,8 +83,8 @@ fn read(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 fn write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    answer(history, rng, |request, header| match request {
-        Request::Put(_) => Some(Answer::Put(pb::PutResponse {
+    allow_denied(history, rng, |request, header| match request {
+        Request::Put(_) => Some(Response::Put(pb::PutResponse {
             header: Some(header),
             prev_kv: None,
         })),
@@ -93,7 +93,7 @@ fn write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 /// Replaces the value of a put with one that an unauthorized user tried to write.
-fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+fn apply_unauthorized_write(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let is_put = |op: &Operation| op.workload == ROLES && matches!(op.request, Request::Put(_));
     let next_put = |refused: &Operation| {
         let mut later = history.operations.iter().filter(|op| {

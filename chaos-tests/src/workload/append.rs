@@ -10,7 +10,7 @@ use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use pb::compare::{CompareResult, TargetUnion};
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use super::Context;
 use super::kv_ops::{batch, compare, get, op, put};
-use crate::history::{Answer, Outcome, Request};
+use crate::history::{Outcome, Request, Response};
 
 /// Workload name in histories, and key prefix.
 pub const APPEND: &str = "append";
@@ -114,13 +114,13 @@ impl Appender {
 
     /// Returns the transaction's next request, or `None` when it is finished.
     pub fn go_on(&mut self, outcome: &Outcome) -> Option<Request> {
-        let Outcome::Ok(Answer::Txn(answer)) = outcome else {
+        let Outcome::Ok(Response::Txn(reply)) = outcome else {
             return None;
         };
-        let wrote = answer
+        let wrote = reply
             .responses
             .iter()
-            .any(|op| matches!(&op.response, Some(OpAnswer::ResponsePut(_))));
+            .any(|op| matches!(&op.response, Some(OpResponse::ResponsePut(_))));
         if wrote || self.tries == 0 || !self.lists.iter().any(|(_, appends)| *appends) {
             return None;
         }
@@ -129,11 +129,11 @@ impl Appender {
             failure: self.reads().map(op).collect(),
             ..Default::default()
         };
-        for ((list, appends), response) in std::iter::zip(&self.lists, &answer.responses) {
-            let Some(OpAnswer::ResponseRange(answer)) = &response.response else {
+        for ((list, appends), response) in std::iter::zip(&self.lists, &reply.responses) {
+            let Some(OpResponse::ResponseRange(reply)) = &response.response else {
                 return None;
             };
-            let seen = answer.kvs.first().cloned().unwrap_or_default();
+            let seen = reply.kvs.first().cloned().unwrap_or_default();
             request.compare.push(compare(
                 list.clone(),
                 Bytes::new(),

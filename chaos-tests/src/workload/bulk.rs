@@ -57,12 +57,12 @@ async fn write(mut context: Context, number: u32, stored_keys: u32, compact_ever
             failure: puts(&context, &prefix, stored_keys..BATCH_KEYS).success,
             ..puts(&context, &prefix, 0..stored_keys)
         };
-        let Outcome::Ok(answer) = client.call_within(puts, TIMEOUT).await else {
+        let Outcome::Ok(response) = client.call_within(puts, TIMEOUT).await else {
             client.move_to(context.any_member(&mut rng));
             context.rest(&mut rng).await;
             continue;
         };
-        let revision = answer.header().revision;
+        let revision = response.header().revision;
         written.push(revision);
         // The server keeps no overwritten value in its value cache.
         for member in 1..=context.members {

@@ -23,7 +23,7 @@ use super::resource::{Reading, Resources};
 use super::session::Session;
 use super::wait_queue::{Behavior, Held, RETRY_DELAY, WAIT_MAX};
 use crate::client::Client;
-use crate::history::{Answer, HoldEnd, Nanos, Outcome, Request};
+use crate::history::{HoldEnd, Nanos, Outcome, Request, Response};
 
 /// A lock or a leadership, as a [`Contender`] uses it.
 pub trait Contended: Sized + Send + 'static {
@@ -296,15 +296,15 @@ impl<P: Contended> Contender<P> {
         let member = self.context.any_member(&mut self.rng);
         let mut other = self.context.client(P::WORKLOAD, member);
         let limit = Duration::from_millis(self.rng.random_range(1..=100));
-        let mut answer = pin!(self.client.call_within(request, WAIT_MAX * 2));
+        let mut pending = pin!(self.client.call_within(request, WAIT_MAX * 2));
         tokio::select! {
             biased;
-            answer = &mut answer => return Some(answer),
+            pending = &mut pending => return Some(pending),
             () = patience_ends(&self.context, session, limit) => {}
         }
         let id = session.lease();
         let waits_on = async {
-            tokio::join!(other.call(pb::LeaseRevokeRequest { id }), answer);
+            tokio::join!(other.call(pb::LeaseRevokeRequest { id }), pending);
         };
         tokio::select! {
             biased;
@@ -344,7 +344,7 @@ impl<P: Contended> Contender<P> {
             [get(&key), first_created(&line)].map(Op::RequestRange),
         );
         let created = match self.client.call(create).await {
-            Outcome::Ok(Answer::Txn(created)) => created,
+            Outcome::Ok(Response::Txn(created)) => created,
             Outcome::Failed(_) => return Attempt::Not,
             _ => return Attempt::Unclear,
         };
@@ -373,7 +373,7 @@ impl<P: Contended> Contender<P> {
                 () = give_up.as_mut() => return Attempt::Unclear,
                 looked = self.client.call(look) => looked,
             };
-            let Outcome::Ok(Answer::Txn(looked)) = looked else {
+            let Outcome::Ok(Response::Txn(looked)) = looked else {
                 self.go_elsewhere().await;
                 continue;
             };

@@ -18,7 +18,7 @@ use super::session::Session;
 use super::stream::Stream;
 use super::wait_queue::{Behavior, Held, RETRY_DELAY};
 use crate::client::Client;
-use crate::history::{Answer, Observed, Outcome, Record, Request};
+use crate::history::{Observed, Outcome, Record, Request, Response};
 
 /// Workload name in histories.
 pub const ELECTION: &str = "election";
@@ -84,7 +84,7 @@ impl Contended for Leadership {
             value,
         };
         match candidate.wait_at_service(session, manner, request).await {
-            Some(Outcome::Ok(Answer::Campaign(won))) => {
+            Some(Outcome::Ok(Response::Campaign(won))) => {
                 let token = won.leader.unwrap_or_default().rev;
                 candidate.held(candidate.key(session), token)
             }
@@ -110,7 +110,7 @@ impl Contended for Leadership {
         }
         let proclaim = put_if_created(&held.key, held.token, value, session.lease());
         match candidate.client.call(proclaim).await {
-            Outcome::Ok(Answer::Txn(answer)) => answer.succeeded,
+            Outcome::Ok(Response::Txn(response)) => response.succeeded,
             _ => false,
         }
     }
@@ -203,12 +203,12 @@ impl Observer {
         let request = service::LeaderRequest {
             name: format!("{LINES}{}", self.election).into(),
         };
-        let Ok(answer) = self.client.election().observe(request).await else {
+        let Ok(response) = self.client.election().observe(request).await else {
             return;
         };
-        let mut told = answer.into_inner();
-        while let Ok(Some(answer)) = told.message().await {
-            if let Some(kv) = answer.kv {
+        let mut told = response.into_inner();
+        while let Ok(Some(response)) = told.message().await {
+            if let Some(kv) = response.kv {
                 self.told(observer, &kv);
             }
         }
@@ -224,7 +224,7 @@ impl Observer {
                 revision: at,
                 ..first_created(&line)
             };
-            let Outcome::Ok(Answer::Range(found)) = self.client.call(look).await else {
+            let Outcome::Ok(Response::Range(found)) = self.client.call(look).await else {
                 return;
             };
             if at == 0 {

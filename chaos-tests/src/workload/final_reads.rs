@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{Context, kv_ops};
 use crate::client::Client;
-use crate::history::{Answer, Member, Outcome, Request};
+use crate::history::{Member, Outcome, Request, Response};
 
 /// Workload name in histories, and key prefix.
 pub const FINAL: &str = "final";
@@ -31,7 +31,7 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
     for client in &mut clients {
         let key = format!("{FINAL}/{}", client.member());
         let put = |attempt| kv_ops::put(&key, format!("{key}/{attempt}"), 0).into();
-        last = last.max(until_answered(client, put, context.call_timeout).await);
+        last = last.max(retry_until_ok(client, put, context.call_timeout).await);
     }
     if last == 0 {
         // No member accepted a write, so reads would only time out.
@@ -43,11 +43,11 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
             ..kv_ops::get("\0")
         };
         let read = |_| everything.clone().into();
-        last = last.max(until_answered(client, read, SCAN_TIMEOUT).await);
+        last = last.max(retry_until_ok(client, read, SCAN_TIMEOUT).await);
     }
     for client in &mut clients {
         let hash = |_| pb::HashKvRequest { revision: last }.into();
-        until_answered(client, hash, SCAN_TIMEOUT).await;
+        retry_until_ok(client, hash, SCAN_TIMEOUT).await;
     }
     let began = Instant::now();
     while !agree(&mut clients).await && began.elapsed() < RETRY_TIMEOUT {
@@ -61,7 +61,7 @@ async fn agree(clients: &mut [Client]) -> bool {
     let mut leaders = Vec::new();
     for client in clients {
         let outcome = client.call(pb::StatusRequest::default()).await;
-        let Outcome::Ok(Answer::Status(status)) = outcome else {
+        let Outcome::Ok(Response::Status(status)) = outcome else {
             return false;
         };
         leaders.push(status.leader);
@@ -72,7 +72,7 @@ async fn agree(clients: &mut [Client]) -> bool {
 }
 
 /// Retries a request until it succeeds. Returns the revision of a put or range, and 0 otherwise or after a timeout.
-async fn until_answered(
+async fn retry_until_ok(
     client: &mut Client,
     request: impl Fn(u64) -> Request,
     timeout: Duration,
@@ -81,9 +81,9 @@ async fn until_answered(
     let mut attempt = 0;
     while began.elapsed() < RETRY_TIMEOUT {
         attempt += 1;
-        if let Outcome::Ok(answer) = client.call_within(request(attempt), timeout).await {
-            return match answer {
-                Answer::Put(_) | Answer::Range(_) => answer.header().revision,
+        if let Outcome::Ok(response) = client.call_within(request(attempt), timeout).await {
+            return match response {
+                Response::Put(_) | Response::Range(_) => response.header().revision,
                 _ => 0,
             };
         }

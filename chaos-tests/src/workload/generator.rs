@@ -8,14 +8,14 @@ use bytes::Bytes;
 use pb::compare::{CompareResult, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
-use pb::response_op::Response as OpAnswer;
+use pb::response_op::Response as OpResponse;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 pub use super::kv_ops::{compare, op};
 use super::kv_ops::{get, put};
-use crate::history::{Answer, Outcome, Request, executed_ops};
+use crate::history::{Outcome, Request, Response, executed_ops};
 
 /// One client's request generator: its current keys and their last observed state.
 #[derive(Debug)]
@@ -73,20 +73,20 @@ impl Draw {
 
     /// Updates the observed state from an outcome.
     pub fn learn(&mut self, request: &Request, outcome: &Outcome) {
-        let Outcome::Ok(answer) = outcome else {
+        let Outcome::Ok(reply) = outcome else {
             return;
         };
-        self.revision = self.revision.max(answer.header().revision);
-        match (request, answer) {
-            (Request::Range(request), Answer::Range(answer)) => self.learn_range(request, answer),
-            (Request::Txn(request), Answer::Txn(answer)) => {
-                for (op, response) in executed_ops(request, answer) {
+        self.revision = self.revision.max(reply.header().revision);
+        match (request, reply) {
+            (Request::Range(request), Response::Range(reply)) => self.learn_range(request, reply),
+            (Request::Txn(request), Response::Txn(reply)) => {
+                for (op, response) in executed_ops(request, reply) {
                     if let (
                         Some(Op::RequestRange(request)),
-                        Some(OpAnswer::ResponseRange(answer)),
+                        Some(OpResponse::ResponseRange(reply)),
                     ) = (&op.request, &response.response)
                     {
-                        self.learn_range(request, answer);
+                        self.learn_range(request, reply);
                     }
                 }
             }
@@ -94,14 +94,14 @@ impl Draw {
         }
     }
 
-    fn learn_range(&mut self, request: &pb::RangeRequest, answer: &pb::RangeResponse) {
+    fn learn_range(&mut self, request: &pb::RangeRequest, response: &pb::RangeResponse) {
         if request.keys_only || request.revision != 0 {
             return;
         }
-        if request.range_end.is_empty() && answer.kvs.is_empty() && !request.count_only {
+        if request.range_end.is_empty() && response.kvs.is_empty() && !request.count_only {
             self.seen.remove(&request.key);
         }
-        for kv in &answer.kvs {
+        for kv in &response.kvs {
             self.seen.insert(kv.key.clone(), kv.clone());
         }
     }

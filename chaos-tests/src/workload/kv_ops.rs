@@ -153,9 +153,9 @@ pub fn put_if_created(key: &str, revision: i64, value: String, lease: i64) -> pb
 }
 
 /// Returns the results of a transaction's reads, in order.
-pub fn ranges(answer: pb::TxnResponse) -> Vec<pb::RangeResponse> {
-    let answers = answer.responses.into_iter();
-    let ranges = answers.filter_map(|answer| match answer.response {
+pub fn ranges(response: pb::TxnResponse) -> Vec<pb::RangeResponse> {
+    let responses = response.responses.into_iter();
+    let ranges = responses.filter_map(|response| match response.response {
         Some(pb::response_op::Response::ResponseRange(range)) => Some(range),
         _ => None,
     });

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use super::Context;
 use super::kv_ops::{batch, delete, get, put};
 use crate::client::Client;
-use crate::history::{Answer, Nanos, Outcome, nanos};
+use crate::history::{Nanos, Outcome, Response, nanos};
 use pb::request_op::Request as Op;
 
 /// Workload name in histories.
@@ -147,7 +147,7 @@ impl User {
         };
         let sent = self.context.recorder.now();
         let outcome = self.client.call(pb::LeaseGrantRequest { ttl, id }).await;
-        let Outcome::Ok(Answer::LeaseGrant(granted)) = outcome else {
+        let Outcome::Ok(Response::LeaseGrant(granted)) = outcome else {
             return;
         };
         let manner = match self.rng.random_range(0..10) {
@@ -191,7 +191,7 @@ impl User {
         let sent = self.context.recorder.now();
         let renewal = pb::LeaseKeepAliveRequest { id: lease.id };
         match self.client.call(renewal).await {
-            Outcome::Ok(Answer::LeaseKeepAlive(answer)) if answer.ttl > 0 => {
+            Outcome::Ok(Response::LeaseKeepAlive(response)) if response.ttl > 0 => {
                 self.plan_renewal(&mut lease, sent);
                 self.held.push(lease);
             }
@@ -252,8 +252,8 @@ impl User {
         let id = self.held[index].id;
         let keys = self.rng.random_bool(0.5);
         let request = pb::LeaseTimeToLiveRequest { id, keys };
-        if let Outcome::Ok(Answer::LeaseTimeToLive(answer)) = self.client.call(request).await
-            && answer.ttl < 0
+        if let Outcome::Ok(Response::LeaseTimeToLive(response)) = self.client.call(request).await
+            && response.ttl < 0
         {
             self.held.swap_remove(index);
             self.forget(id);

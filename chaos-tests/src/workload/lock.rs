@@ -14,7 +14,7 @@ use super::kv_ops::{by_creation, created_at, get, put, txn};
 use super::resource::Resources;
 use super::session::Session;
 use super::wait_queue::{Behavior, Held};
-use crate::history::{Answer, Outcome, Request};
+use crate::history::{Outcome, Request, Response};
 
 /// Workload name in histories.
 pub const LOCK: &str = "lock";
@@ -66,7 +66,7 @@ impl Contended for Lock {
             lease: session.lease(),
         };
         match contender.wait_at_service(session, manner, request).await {
-            Some(Outcome::Ok(Answer::Lock(_))) => {}
+            Some(Outcome::Ok(Response::Lock(_))) => {}
             Some(Outcome::Failed(_)) => return Attempt::Not,
             _ => return Attempt::Unclear,
         }
@@ -75,8 +75,8 @@ impl Contended for Lock {
         let from = contender.context.recorder.now();
         for _ in 0..5 {
             match contender.client.call(get(&key)).await {
-                Outcome::Ok(Answer::Range(answer)) => {
-                    return match answer.kvs.first() {
+                Outcome::Ok(Response::Range(response)) => {
+                    return match response.kvs.first() {
                         Some(kv) => Attempt::Held(Held {
                             key,
                             token: kv.create_revision,
@@ -102,7 +102,7 @@ impl Contended for Lock {
             [Op::RequestRange(by_creation(&line))],
         );
         match contender.client.call(write).await {
-            Outcome::Ok(Answer::Txn(answer)) => answer.succeeded,
+            Outcome::Ok(Response::Txn(response)) => response.succeeded,
             _ => true,
         }
     }

@@ -12,7 +12,7 @@ use super::Context;
 use super::kv_ops::{delete, put};
 use super::stream::Stream;
 use crate::client::Client;
-use crate::history::{Answer, Member, Outcome, Request};
+use crate::history::{Member, Outcome, Request, Response};
 
 /// Workload name in histories.
 pub const WORKLOAD: &str = "maintenance";
@@ -74,18 +74,18 @@ impl Operator {
     }
 
     /// Sends a request to a random member.
-    async fn anywhere(&mut self, request: impl Into<Request>) -> Option<Answer> {
+    async fn anywhere(&mut self, request: impl Into<Request>) -> Option<Response> {
         let at = self.rng.random_range(0..self.clients.len());
         match self.clients[at].call(request).await {
-            Outcome::Ok(answer) => Some(answer),
+            Outcome::Ok(response) => Some(response),
             Outcome::Failed(_) | Outcome::Unknown(_) => None,
         }
     }
 
     /// Returns a random member's current revision.
     async fn revision(&mut self) -> Option<i64> {
-        let answer = self.anywhere(pb::StatusRequest {}).await;
-        answer.map(|answer| answer.header().revision)
+        let response = self.anywhere(pb::StatusRequest {}).await;
+        response.map(|response| response.header().revision)
     }
 
     /// Compacts behind the latest revision, at it, or at a future one, which must be rejected.
@@ -193,7 +193,7 @@ impl Operator {
     async fn statuses(&mut self) -> Vec<(usize, u64, u64)> {
         let mut ids = Vec::new();
         for (at, client) in self.clients.iter_mut().enumerate() {
-            if let Outcome::Ok(Answer::Status(status)) = client.call(pb::StatusRequest {}).await {
+            if let Outcome::Ok(Response::Status(status)) = client.call(pb::StatusRequest {}).await {
                 let header = status.header.unwrap_or_default();
                 ids.push((at, header.member_id, status.leader));
             }

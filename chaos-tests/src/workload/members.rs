@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::Context;
 use super::machines::MachineAction;
 use crate::client::Client;
-use crate::history::{Answer, Member, MemberEvent, MemberStep, Outcome, Record, Request};
+use crate::history::{Member, MemberEvent, MemberStep, Outcome, Record, Request, Response};
 
 /// Workload name in histories.
 pub const MEMBERS: &str = "members";
@@ -240,7 +240,7 @@ impl Operator {
                 is_observer: place.is_observer,
             };
             match self.ask(request).await {
-                Outcome::Ok(Answer::MemberAdd(added)) => return Some(added),
+                Outcome::Ok(Response::MemberAdd(added)) => return Some(added),
                 Outcome::Failed(error) if error.message.contains("too many learner") => {
                     is_learner = false;
                 }
@@ -286,7 +286,7 @@ impl Operator {
     async fn list(&mut self) -> Option<Vec<pb::Member>> {
         while self.goes_on() {
             let request = pb::MemberListRequest { linearizable: true };
-            if let Outcome::Ok(Answer::MemberList(list)) = self.ask(request).await {
+            if let Outcome::Ok(Response::MemberList(list)) = self.ask(request).await {
                 return Some(list.members);
             }
             tokio::time::sleep(RETRY_DELAY).await;

@@ -17,7 +17,7 @@ use super::bulk::{self, BATCH_KEYS, TIMEOUT};
 use super::lease::LEASE;
 use super::session::Session;
 use super::{Context, kv_ops};
-use crate::history::{Answer, History, Nanos, Outcome, Request, nanos};
+use crate::history::{History, Nanos, Outcome, Request, Response, nanos};
 
 /// Workload name in histories.
 pub const NEIGHBOUR: &str = "neighbour";
@@ -119,7 +119,7 @@ async fn make_noise(context: &Context) {
             continue;
         }
         let compared = match outcome {
-            Outcome::Ok(Answer::Txn(txn)) if txn.succeeded => txn.header,
+            Outcome::Ok(Response::Txn(txn)) if txn.succeeded => txn.header,
             _ => None,
         };
         let deleted = is_calibrated;

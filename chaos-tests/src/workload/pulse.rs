@@ -13,7 +13,7 @@ use tokio::time::MissedTickBehavior;
 use super::Context;
 use super::kv_ops::{get, put};
 use crate::client::Client;
-use crate::history::{Answer, Member, Operation, Outcome, Record, Recorder};
+use crate::history::{Member, Operation, Outcome, Record, Recorder, Response};
 
 /// Workload name of the set-up calls.
 const PULSE: &str = "pulse";
@@ -60,7 +60,7 @@ impl Service {
 fn is_success(outcome: &Outcome) -> bool {
     match outcome {
         // A TTL of 0 means that the lease does not exist.
-        Outcome::Ok(Answer::LeaseKeepAlive(answer)) => answer.ttl > 0,
+        Outcome::Ok(Response::LeaseKeepAlive(response)) => response.ttl > 0,
         Outcome::Ok(_) => true,
         Outcome::Failed(_) | Outcome::Unknown(_) => false,
     }
@@ -116,7 +116,7 @@ async fn lease(context: &Context, member: Member) -> Option<i64> {
     let mut client = context.client(PULSE, member);
     while !context.stopped() {
         let wish = pb::LeaseGrantRequest { ttl: TTL, id: 0 };
-        if let Outcome::Ok(Answer::LeaseGrant(granted)) = client.call(wish).await {
+        if let Outcome::Ok(Response::LeaseGrant(granted)) = client.call(wish).await {
             return Some(granted.id);
         }
     }
@@ -199,7 +199,7 @@ impl Caller {
             lease,
         });
         let held = match self.before.call_within(holder, TIMEOUT).await {
-            Outcome::Ok(Answer::Lock(held)) => held,
+            Outcome::Ok(Response::Lock(held)) => held,
             other => return other,
         };
         let (inherited, _) = tokio::join!(
@@ -207,7 +207,7 @@ impl Caller {
             self.before
                 .call_within(lock::UnlockRequest { key: held.key }, TIMEOUT),
         );
-        if let Outcome::Ok(Answer::Lock(held)) = &inherited {
+        if let Outcome::Ok(Response::Lock(held)) = &inherited {
             let unlock = lock::UnlockRequest {
                 key: held.key.clone(),
             };

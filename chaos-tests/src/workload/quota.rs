@@ -14,7 +14,7 @@ use super::Context;
 use super::kv_ops::{batch, delete, delete_prefix, put};
 use super::session::Session;
 use crate::client::Client;
-use crate::history::{Answer, Outcome, Request};
+use crate::history::{Outcome, Request, Response};
 
 /// Workload name in histories, and name of the queue.
 pub const QUOTA: &str = "quota";
@@ -109,12 +109,12 @@ impl Tenant {
     }
 
     /// Makes a call, and switches members if it fails for any reason.
-    async fn call(&mut self, request: impl Into<Request>) -> Option<Answer> {
-        let Outcome::Ok(answer) = self.client.call(request).await else {
+    async fn call(&mut self, request: impl Into<Request>) -> Option<Response> {
+        let Outcome::Ok(response) = self.client.call(request).await else {
             self.client.move_to(self.context.any_member(&mut self.rng));
             return None;
         };
-        Some(answer)
+        Some(response)
     }
 
     fn prefix(&mut self) -> &'static str {
@@ -174,7 +174,7 @@ impl Tenant {
             session: std::mem::take(&mut self.session),
             ..Default::default()
         };
-        let Some(Answer::TakeJobs(mut taken)) = self.call(take).await else {
+        let Some(Response::TakeJobs(mut taken)) = self.call(take).await else {
             return;
         };
         let Some(job) = taken.jobs.pop() else {

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::Context;
 use crate::client::Client;
-use crate::history::{Answer, Nanos, Outcome, Recorder, nanos};
+use crate::history::{Nanos, Outcome, Recorder, Response, nanos};
 
 /// A lease and the task that renews it.
 ///
@@ -43,7 +43,7 @@ impl Session {
         let outcome = client
             .call(pb::LeaseGrantRequest { ttl: seconds, id })
             .await;
-        let Outcome::Ok(Answer::LeaseGrant(granted)) = outcome else {
+        let Outcome::Ok(Response::LeaseGrant(granted)) = outcome else {
             return None;
         };
         let ttl = Duration::from_secs(granted.ttl.max(0).cast_unsigned());
@@ -144,8 +144,8 @@ impl Renewer {
             let sent = self.recorder.now();
             let renewal = pb::LeaseKeepAliveRequest { id: self.lease };
             match self.client.call_within(renewal, self.ttl / 3).await {
-                Outcome::Ok(Answer::LeaseKeepAlive(answer)) if answer.ttl > 0 => {
-                    let ttl = Duration::from_secs(answer.ttl.cast_unsigned());
+                Outcome::Ok(Response::LeaseKeepAlive(response)) if response.ttl > 0 => {
+                    let ttl = Duration::from_secs(response.ttl.cast_unsigned());
                     self.deadline.send_replace(sent.saturating_add(nanos(ttl)));
                     wait = self.ttl / 3;
                 }

@@ -362,7 +362,7 @@ impl ApplyLoop {
         point(Point::ApplyBeforeAnswer);
         // Respond first: observers of `applied` assume that all proposals up to that entry have their outcome.
         for (id, outcome) in outcomes {
-            self.waiters.answer(id, outcome);
+            self.waiters.complete(id, outcome);
         }
         self.applied.send_replace(Some(last));
         if last.term > before {

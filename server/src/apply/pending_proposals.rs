@@ -115,7 +115,7 @@ impl PendingProposals {
     }
 
     /// Sends `outcome` to the waiter for the command `id`, if there is one.
-    pub fn answer(&self, id: u64, outcome: Outcome) {
+    pub fn complete(&self, id: u64, outcome: Outcome) {
         let waiter = self.waiting.lock().remove(&id);
         if let Some(waiter) = waiter {
             let _ = waiter.tx.send(outcome);

@@ -92,9 +92,9 @@ pub async fn offload() {
     poll_fn(|context| poll_offload(context)).await;
 }
 
-/// Calls [`leave`] or [`offload`] if `answer` is large, because encoding it will take long.
-pub async fn leave_if_large(answer: &impl Message) {
-    match answer.encoded_len() {
+/// Calls [`leave`] or [`offload`] if `response` is large, because encoding it will take long.
+pub async fn leave_if_large(response: &impl Message) {
+    match response.encoded_len() {
         bytes if bytes > OFFLOAD_BYTES => offload().await,
         bytes if bytes as u64 > BRIEF_BYTES => leave().await,
         _ => {}

@@ -177,8 +177,8 @@ impl Core {
         };
         tokio::select! {
             biased;
-            answer = tokio::time::timeout(self.shared.identity.request_timeout, call) => match answer {
-                Ok(answer) => Ok(answer?),
+            reply = tokio::time::timeout(self.shared.identity.request_timeout, call) => match reply {
+                Ok(reply) => Ok(reply?),
                 Err(_) => Err(ForwardError::Timeout),
             },
             // A leader that lost power never responds, and its connection reports no error.
@@ -211,14 +211,14 @@ impl Core {
         let second = async {
             tokio::time::sleep(self.shared.identity.election_timeout / 2).await;
             match peers.call(leader, Purpose::Heartbeats, question).await {
-                Ok(answer) => answer,
+                Ok(reply) => reply,
                 Err(_) => std::future::pending().await,
             }
         };
         tokio::select! {
             biased;
-            answer = first => answer,
-            answer = second => Ok(answer),
+            reply = first => reply,
+            reply = second => Ok(reply),
         }
     }
 

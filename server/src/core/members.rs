@@ -79,13 +79,13 @@ impl Core {
         loop {
             let leadership = self.leader().await?;
             match self.request_change(leadership, change).await {
-                ChangeOutcome::Response(answer) => {
-                    let refusal = answer.refusal();
+                ChangeOutcome::Response(reply) => {
+                    let refusal = reply.refusal();
                     if refusal != MemberRefusal::None {
                         return Err(MembersError::Refused(refusal));
                     }
                     if !removes(change, self.member_id()) {
-                        self.until_applied(answer.index).await;
+                        self.until_applied(reply.index).await;
                     }
                     return Ok(());
                 }
@@ -127,7 +127,7 @@ impl Core {
         let Leadership { term, leader, .. } = asked;
         if leader == self.member_id() {
             return match self.change_members_local(term, change).await {
-                Ok(answer) => ChangeOutcome::Response(answer),
+                Ok(reply) => ChangeOutcome::Response(reply),
                 Err(ChangeMembersError::Unknown) => ChangeOutcome::Unknown,
                 Err(ChangeMembersError::NotLeader | ChangeMembersError::Overtaken) => {
                     ChangeOutcome::NotApplied
@@ -140,16 +140,16 @@ impl Core {
                 kind: Some(change.clone()),
             }),
         });
-        let answer = self.shared.peers.call(leader, Purpose::Calls, question);
+        let reply = self.shared.peers.call(leader, Purpose::Calls, question);
         let mut leadership = self.shared.leadership.clone();
-        let answer = tokio::select! {
+        let reply = tokio::select! {
             biased;
-            answer = answer => answer,
+            reply = reply => reply,
             // A leader that lost power never responds.
             _ = leadership.wait_for(|now| now.term > term) => return ChangeOutcome::Unknown,
         };
-        match answer {
-            Ok(reply::Answer::ChangeMembers(answer)) => ChangeOutcome::Response(answer),
+        match reply {
+            Ok(reply::Answer::ChangeMembers(reply)) => ChangeOutcome::Response(reply),
             Ok(_) | Err(CallError::Lost(_)) => ChangeOutcome::Unknown,
             Err(CallError::Unreachable(..) | CallError::Refused(_)) => ChangeOutcome::NotApplied,
         }

@@ -23,7 +23,7 @@ pub trait Proposal {
     fn into_op(self) -> Op;
 
     /// Extracts this proposal's response, or returns `None` for a response of another kind.
-    fn response(answer: Response) -> Option<Self::Response>;
+    fn response(applied: Response) -> Option<Self::Response>;
 }
 
 macro_rules! proposals {
@@ -36,8 +36,8 @@ macro_rules! proposals {
                 Op::$kind(self)
             }
 
-            fn response(answer: Response) -> Option<Self::Response> {
-                match answer {
+            fn response(applied: Response) -> Option<Self::Response> {
+                match applied {
                     Response::$kind(response) => Some(response),
                     _ => None,
                 }
@@ -46,7 +46,7 @@ macro_rules! proposals {
     )*};
 }
 
-macro_rules! without_answer {
+macro_rules! without_response {
     ($($request:ident)*) => {$(
         impl Proposal for $request {
             type Response = ();
@@ -56,8 +56,8 @@ macro_rules! without_answer {
                 Op::$request(self)
             }
 
-            fn response(answer: Response) -> Option<()> {
-                (answer == Response::Done).then_some(())
+            fn response(applied: Response) -> Option<()> {
+                (applied == Response::Done).then_some(())
             }
         }
     )*};
@@ -71,8 +71,8 @@ impl Proposal for QueueStep {
         Op::QueueStep(self)
     }
 
-    fn response(answer: Response) -> Option<QueueStepOutcome> {
-        match answer {
+    fn response(applied: Response) -> Option<QueueStepOutcome> {
+        match applied {
             Response::QueueStep(outcome) => Some(*outcome),
             _ => None,
         }
@@ -87,8 +87,8 @@ impl Proposal for AddToCounter {
         Op::AddToCounter(self)
     }
 
-    fn response(answer: Response) -> Option<CountResponse> {
-        match answer {
+    fn response(applied: Response) -> Option<CountResponse> {
+        match applied {
             Response::Count(response) => Some(response),
             _ => None,
         }
@@ -116,7 +116,7 @@ proposals! {
     AuthRoleRevokePermissionRequest => RoleRevokePermission -> AuthRoleRevokePermissionResponse;
 }
 
-without_answer! {
+without_response! {
     Publish Expire BeginStateHash AssignToken DataDiffers V2Expire AddGuard RemoveGuard GrantLease
     KeepHistory EndLeases SetQuota RemoveQuota BindSession
 }

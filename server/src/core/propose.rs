@@ -349,7 +349,7 @@ impl Core {
         tokio::select! {
             biased;
             known = &mut outcome => return known.unwrap_or(Outcome::Unknown),
-            answer = forwarded => match answer {
+            reply = forwarded => match reply {
                 // The leader did not propose the command.
                 Err(CallError::Unreachable(..) | CallError::Refused(_)) => return Outcome::NotProposed,
                 Ok(_) => return outcome.await.unwrap_or(Outcome::Unknown),

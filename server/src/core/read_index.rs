@@ -192,13 +192,13 @@ impl Rounds {
                 let term = self.raft.term().await.unwrap_or(0);
                 let question = call::Question::ReadIndex(ReadIndexRequest { term });
                 let call = self.peers.call(leader, Purpose::Calls, question);
-                let answer = tokio::select! {
+                let reply = tokio::select! {
                     biased;
-                    answer = tokio::time::timeout(self.response_timeout, call) => answer.ok(),
+                    reply = tokio::time::timeout(self.response_timeout, call) => reply.ok(),
                     // A leader that lost power never responds.
                     _ = leadership.changed() => None,
                 };
-                if let Some(Ok(reply::Answer::ReadIndex(read))) = answer {
+                if let Some(Ok(reply::Answer::ReadIndex(read))) = reply {
                     reach(Point::ReadIndexReceive).await;
                     let (term, index) = (read.term, read.index);
                     return Some((log::LogId { term, index }, false));

@@ -260,7 +260,7 @@ impl Acceptor {
             kind: Some(frame::Kind::Call(call)),
         }) = stream.rx.next().await
         {
-            let answer = match call.question {
+            let result = match call.question {
                 // Read linearizably, because a newly added member looks for itself. Without quorum, fall back to the local
                 // membership, which is empty while the cluster is forming.
                 Some(call::Question::Members(_)) => {
@@ -285,7 +285,7 @@ impl Acceptor {
             };
             let reply = Reply {
                 id: call.id,
-                answer: Some(answer),
+                answer: Some(result),
             };
             let kind = Some(frame::Kind::Reply(reply));
             if stream.tx.send(Frame { kind }).await.is_err() {
@@ -358,7 +358,7 @@ impl Acceptor {
             id: member.id,
             term,
         };
-        let answer = match &call.question {
+        let response = match &call.question {
             // Most calls are proposals, so larger futures are boxed.
             Some(call::Question::Propose(_)) => self.propose(call, &member, serial).await,
             Some(call::Question::ReadIndex(read)) => {
@@ -392,7 +392,7 @@ impl Acceptor {
             }
             Some(call::Question::ChangeMembers(request)) => {
                 match Box::pin(pausable(self.change_members(request))).await {
-                    Some(answer) => answer,
+                    Some(response) => response,
                     // Leadership has changed, from which the caller infers that the outcome is unknown.
                     None => return,
                 }
@@ -419,7 +419,7 @@ impl Acceptor {
         };
         let reply = Reply {
             id,
-            answer: Some(answer),
+            answer: Some(response),
         };
         let kind = Some(frame::Kind::Reply(reply));
         let _ = tx.send(Frame { kind }).await;
@@ -438,7 +438,7 @@ impl Acceptor {
     }
 
     async fn consensus(&self, call: &Call) -> reply::Answer {
-        let reply = self.core.shared.raft.answer(call).await;
+        let reply = self.core.shared.raft.handle_rpc(call).await;
         reply.and_then(|reply| reply.answer).unwrap_or_else(|| {
             refuse(
                 refused::Reason::Invalid,
@@ -503,7 +503,7 @@ impl Acceptor {
             return Some(refuse(refused::Reason::Invalid, unknown));
         };
         match self.core.change_members_local(request.term, change).await {
-            Ok(answer) => Some(reply::Answer::ChangeMembers(answer)),
+            Ok(reply) => Some(reply::Answer::ChangeMembers(reply)),
             Err(ChangeMembersError::Unknown) => None,
             Err(ChangeMembersError::NotLeader | ChangeMembersError::Overtaken) => {
                 Some(not_leader())

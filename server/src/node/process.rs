@@ -23,8 +23,8 @@ use crate::api::gateway::Gateway;
 use crate::api::grpc::Services;
 use crate::api::http::{Http, Paths, Probe, RPC_MOUNTS};
 use crate::api::transport::{
-    ConnectionLimiter, ConnectionLimits, Handlers, Listener, Protocols, Server, Threads,
-    answer_grpc, bind,
+    ConnectionLimiter, ConnectionLimits, Handlers, Listener, Protocols, Server, Threads, bind,
+    handle_grpc,
 };
 use crate::api::ui;
 use crate::api::v2::{self, V2};
@@ -357,8 +357,8 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
         let calls = service_fn(move |request| {
             let (routes, calls) = (routes.clone(), calls.clone());
             async move {
-                let answer = answer_grpc(routes, &calls, slow_call, request).await;
-                Ok(answer.map(tonic::body::Body::new))
+                let response = handle_grpc(routes, &calls, slow_call, request).await;
+                Ok(response.map(tonic::body::Body::new))
             }
         });
         let calls = BoxCloneSyncService::new(calls);

@@ -34,7 +34,7 @@ type ReplySender = oneshot::Sender<Result<reply::Answer, CallError>>;
 
 struct PendingCall {
     question: call::Question,
-    answer: ReplySender,
+    reply_tx: ReplySender,
 }
 
 /// The other members, and the streams to them.
@@ -51,7 +51,7 @@ struct Shared {
     runtime: tokio::runtime::Handle,
     router: Router,
     callers: Mutex<BTreeMap<(u64, i32), mpsc::Sender<PendingCall>>>,
-    answers: Mutex<BTreeMap<u64, HeartbeatStats>>,
+    heartbeat_stats: Mutex<BTreeMap<u64, HeartbeatStats>>,
     appends_sent: AtomicU64,
     appends_received: AtomicU64,
 }
@@ -72,7 +72,7 @@ impl Peers {
                 runtime: tokio::runtime::Handle::current(),
                 router: Router::new(net, cluster_id, member_id, start, election_timeout),
                 callers: Mutex::default(),
-                answers: Mutex::default(),
+                heartbeat_stats: Mutex::default(),
                 appends_sent: AtomicU64::new(0),
                 appends_received: AtomicU64::new(0),
             }),
@@ -94,12 +94,12 @@ impl Peers {
         self.shared.router.forget(member_id);
         let mut callers = self.shared.callers.lock();
         callers.retain(|(id, _), _| *id != member_id);
-        self.shared.answers.lock().remove(&member_id);
+        self.shared.heartbeat_stats.lock().remove(&member_id);
     }
 
     /// Returns heartbeat statistics for each peer that was sent a heartbeat.
-    pub fn answers(&self) -> BTreeMap<u64, HeartbeatStats> {
-        self.shared.answers.lock().clone()
+    pub fn heartbeat_stats(&self) -> BTreeMap<u64, HeartbeatStats> {
+        self.shared.heartbeat_stats.lock().clone()
     }
 
     /// Returns the number of append requests sent and received.
@@ -191,9 +191,9 @@ impl Peers {
         purpose: Purpose,
         question: call::Question,
     ) -> Result<reply::Answer, CallError> {
-        let (answer, reply) = oneshot::channel();
+        let (reply_tx, reply) = oneshot::channel();
         let caller = self.caller(to, purpose);
-        let question = PendingCall { question, answer };
+        let question = PendingCall { question, reply_tx };
         if caller.send(question).await.is_err() {
             return Err(CallError::Unreachable(to, "stopping".into()));
         }
@@ -239,7 +239,13 @@ async fn run_calls(
             Err(error) => {
                 link.failed();
                 if is_probe {
-                    peers.shared.answers.lock().entry(to).or_default().failed += 1;
+                    peers
+                        .shared
+                        .heartbeat_stats
+                        .lock()
+                        .entry(to)
+                        .or_default()
+                        .failed += 1;
                 }
                 if is_probe && !is_lost {
                     is_lost = true;
@@ -247,10 +253,10 @@ async fn run_calls(
                 }
                 // Also fail the requests that queued up during the attempt, instead of redialing for each.
                 let detail = error.to_string();
-                let _ = first.answer.send(Err(error));
+                let _ = first.reply_tx.send(Err(error));
                 while let Ok(q) = requests.try_recv() {
                     let error = CallError::Unreachable(to, detail.clone());
-                    let _ = q.answer.send(Err(error));
+                    let _ = q.reply_tx.send(Err(error));
                 }
                 continue;
             }
@@ -265,7 +271,7 @@ async fn run_calls(
         let mut next = Some(first);
         loop {
             // Skip requests whose callers have stopped waiting.
-            next = next.filter(|q| !q.answer.is_closed());
+            next = next.filter(|q| !q.reply_tx.is_closed());
             tokio::select! {
                 biased;
                 frame = stream.rx.next() => match frame {
@@ -273,8 +279,8 @@ async fn run_calls(
                         let Some((caller, sent_at)) = waiting.remove(&id) else { continue };
                         if is_probe {
                             link.record_round_trip(sent_at);
-                            let answers = &mut peers.shared.answers.lock();
-                            answers.entry(to).or_default().add(sent_at.elapsed());
+                            let stats = &mut peers.shared.heartbeat_stats.lock();
+                            stats.entry(to).or_default().add(sent_at.elapsed());
                         }
                         let _ = caller.send(match answer {
                             Some(reply::Answer::Refused(refused)) => Err(CallError::Refused(refused)),
@@ -287,7 +293,7 @@ async fn run_calls(
                 },
                 permit = stream.tx.reserve(), if next.is_some() => {
                     let Ok(permit) = permit else { break };
-                    let Some(PendingCall { question, answer }) = next.take() else { continue };
+                    let Some(PendingCall { question, reply_tx }) = next.take() else { continue };
                     next_id += 1;
                     let call = Call {
                         id: next_id,
@@ -295,7 +301,7 @@ async fn run_calls(
                     };
                     let kind = Some(frame::Kind::Call(call));
                     permit.send(Frame { kind });
-                    waiting.insert(next_id, (answer, Instant::now()));
+                    waiting.insert(next_id, (reply_tx, Instant::now()));
                 }
                 question = requests.recv(), if next.is_none() => match question {
                     Some(q) => next = Some(q),
@@ -305,7 +311,7 @@ async fn run_calls(
         }
         if let Some(unsent) = next {
             let gone = "the stream closed".to_owned();
-            let _ = unsent.answer.send(Err(CallError::Unreachable(to, gone)));
+            let _ = unsent.reply_tx.send(Err(CallError::Unreachable(to, gone)));
         }
         if is_probe {
             link.disconnected();

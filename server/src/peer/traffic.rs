@@ -82,7 +82,7 @@ impl Link {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeartbeatStats {
     /// Number of acknowledged heartbeats.
-    pub answered: u64,
+    pub succeeded: u64,
     /// Number of failed attempts to reach the peer.
     pub failed: u64,
     /// Latest round-trip time.
@@ -102,20 +102,20 @@ impl HeartbeatStats {
         let took = took.as_secs_f64() * 1000.0;
         self.last = took;
         self.highest = self.highest.max(took);
-        self.lowest = match self.answered {
+        self.lowest = match self.succeeded {
             0 => took,
             _ => self.lowest.min(took),
         };
-        self.answered += 1;
+        self.succeeded += 1;
         // Welford's method, which needs none of the earlier times.
         let off = took - self.mean;
-        self.mean += off / self.answered as f64;
+        self.mean += off / self.succeeded as f64;
         self.squares += off * (took - self.mean);
     }
 
     /// Returns the standard deviation of the round-trip time.
     pub fn standard_deviation(&self) -> f64 {
-        (self.squares / self.answered.max(1) as f64).sqrt()
+        (self.squares / self.succeeded.max(1) as f64).sqrt()
     }
 }
 

@@ -170,18 +170,18 @@ impl Raft {
             if is_quorum(&membership, &granted) {
                 return PreVoteResult::Campaign;
             }
-            let answer = tokio::select! {
+            let reply = tokio::select! {
                 biased;
-                answer = responses.next() => answer,
+                reply = responses.next() => reply,
                 () = &mut limit => None,
             };
-            let Some((id, answer)) = answer else {
+            let Some((id, reply)) = reply else {
                 return match is_quorum(&membership, &responded) {
                     true => PreVoteResult::Wait,
                     false => PreVoteResult::NoQuorum,
                 };
             };
-            let Some(response) = answer else {
+            let Some(response) = reply else {
                 continue;
             };
             responded.insert(id);

@@ -149,14 +149,14 @@ pub struct Raft {
 fn config(options: &RaftOptions) -> io::Result<Config> {
     let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     let heartbeat = millis(options.heartbeat_interval);
-    let answer = millis(options.election_timeout) * u64::from(RESPONSE_TIMEOUTS);
+    let response_timeout = millis(options.election_timeout) * u64::from(RESPONSE_TIMEOUTS);
     Config {
         cluster_name: "baton".into(),
         // `Timers` schedules heartbeats and elections, so these settings only bound the responses to heartbeats and votes.
         enable_tick: false,
-        heartbeat_interval: answer,
-        election_timeout_min: 2 * answer,
-        election_timeout_max: 2 * answer + 1,
+        heartbeat_interval: response_timeout,
+        election_timeout_min: 2 * response_timeout,
+        election_timeout_max: 2 * response_timeout + 1,
         // Skip the heartbeat to a member that has just acknowledged entries.
         heartbeat_min_interval: Some(heartbeat / 2),
         max_payload_entries: 1024,
@@ -413,9 +413,9 @@ impl Raft {
         });
         let asked = peers.call(to, Purpose::Heartbeats, question);
         match tokio::time::timeout(timeout, asked).await {
-            Ok(Ok(reply::Answer::Transfer(answer))) if answer.refused.is_empty() => Ok(guard),
-            Ok(Ok(reply::Answer::Transfer(answer))) => {
-                Err(TransferFailure::Refused(answer.refused))
+            Ok(Ok(reply::Answer::Transfer(response))) if response.refused.is_empty() => Ok(guard),
+            Ok(Ok(reply::Answer::Transfer(response))) => {
+                Err(TransferFailure::Refused(response.refused))
             }
             Ok(Ok(_)) => Err(refused("the target sent an unexpected response type")),
             Ok(Err(lost @ CallError::Lost(_))) => {
@@ -508,8 +508,8 @@ impl Raft {
     }
 
     /// Handles a peer's Raft RPC. Returns `None` for any other call.
-    pub async fn answer(&self, call: &Call) -> Option<Reply> {
-        let answer = match call.question.as_ref()? {
+    pub async fn handle_rpc(&self, call: &Call) -> Option<Reply> {
+        let reply = match call.question.as_ref()? {
             call::Question::Vote(request) => {
                 let response = seeded(self.seed ^ call.id, self.vote(vote_request(request)?));
                 reply::Answer::Vote(vote_response_to_proto(&response.await?))
@@ -528,7 +528,7 @@ impl Raft {
         };
         Some(Reply {
             id: call.id,
-            answer: Some(answer),
+            answer: Some(reply),
         })
     }
 
@@ -576,15 +576,15 @@ impl Raft {
         let is_heartbeat = request.entries.is_empty();
         let vote = request.vote;
         self.timers.record_leader_contact(vote.leader_id.term.0);
-        let mut answer = std::pin::pin!(self.inner.append_entries(request));
+        let mut pending = std::pin::pin!(self.inner.append_entries(request));
         // openraft handles messages in order, so this check runs after the append. A rejection may wait for the disk too.
         let follows = self
             .inner
             .with_raft_state(move |state| *state.vote_ref() == vote);
         let response = tokio::select! {
             biased;
-            response = &mut answer => Some(response),
-            Ok(true) = follows, if is_heartbeat => answer.now_or_never(),
+            response = &mut pending => Some(response),
+            Ok(true) = follows, if is_heartbeat => pending.now_or_never(),
         };
         let result: AppendResult = match response.transpose().ok()? {
             None => Ok(prev),
@@ -630,14 +630,14 @@ impl Raft {
         tx: mpsc::Sender<Frame>,
     ) {
         let timers = Arc::clone(&self.timers);
-        // The `unanswered` flags of the pending requests. openraft responds in request order.
-        let unanswered = Arc::new(Mutex::new(VecDeque::new()));
-        let asked = Arc::clone(&unanswered);
+        // The `skipped_replies` flags of the pending requests. openraft responds in request order.
+        let skipped_replies = Arc::new(Mutex::new(VecDeque::new()));
+        let asked = Arc::clone(&skipped_replies);
         let requests = tokio_stream::StreamExt::map_while(rx, move |frame| match frame.kind {
             Some(frame::Kind::Append(request)) => {
-                let is_unanswered = request.unanswered;
+                let skips_reply = request.unanswered;
                 let request = append(request)?;
-                asked.lock().push_back(is_unanswered);
+                asked.lock().push_back(skips_reply);
                 timers.record_leader_contact(request.vote.leader_id.term.0);
                 Some(request)
             }
@@ -647,8 +647,8 @@ impl Raft {
         let mut results = std::pin::pin!(results);
         while let Some(Ok(result)) = results.next().await {
             let accepted = result.is_ok();
-            let is_unanswered = unanswered.lock().pop_front();
-            if accepted && is_unanswered == Some(true) {
+            let skips_reply = skipped_replies.lock().pop_front();
+            if accepted && skips_reply == Some(true) {
                 continue;
             }
             let mut response = append_result_to_proto(&result);

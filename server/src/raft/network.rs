@@ -167,7 +167,7 @@ impl Connection {
     ) -> Result<reply::Answer, RPCError<TypeConfig>> {
         let call = self.peers.call(self.target, Purpose::Heartbeats, question);
         match tokio::time::timeout(option.hard_ttl(), call).await {
-            Ok(answer) => answer.map_err(rpc_error),
+            Ok(reply) => reply.map_err(rpc_error),
             Err(_) => Err(RPCError::Timeout(Timeout {
                 action,
                 id: self.member_id,
@@ -187,11 +187,11 @@ impl Connection {
             return Err(unreachable("this leader has lost quorum"));
         }
         let question = call::Question::Append(append_to_proto(request));
-        let answer = self.ask(question, option, RPCTypes::AppendEntries).await;
-        if answer.is_err() {
+        let reply = self.ask(question, option, RPCTypes::AppendEntries).await;
+        if reply.is_err() {
             counter!("etcd_server_heartbeat_send_failures_total").increment(1);
         }
-        match answer? {
+        match reply? {
             reply::Answer::Append(response) => append_result(response).ok_or_else(unexpected),
             _ => Err(unexpected()),
         }
@@ -230,7 +230,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                 return None;
             }
             let overdue = tokio::time::sleep_until(self.awaited_since + APPEND_TIMEOUT);
-            let answered = tokio::select! {
+            let outcome = tokio::select! {
                 biased;
                 frame = stream.rx.next(), if *self.in_flight > 0 => frame,
                 request = next_of(&mut self.input), if may_send => {
@@ -271,7 +271,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                 }
             };
             self.awaited_since = Instant::now();
-            let result = match answered {
+            let result = match outcome {
                 Some(Frame {
                     kind: Some(frame::Kind::Appended(response)),
                 }) => {

@@ -134,8 +134,8 @@ impl Raft {
         let mut responses: FuturesUnordered<_> = others
             .map(|id| {
                 let question = call::Question::Append(heartbeat.clone());
-                let answer = peers.call(id, Purpose::Heartbeats, question);
-                async move { (id, answer.await) }
+                let pending = peers.call(id, Purpose::Heartbeats, question);
+                async move { (id, pending.await) }
             })
             .collect();
         let mut follow = BTreeSet::from([self.member_id]);

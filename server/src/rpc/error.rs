@@ -118,7 +118,7 @@ pub enum RpcError {
     StaleLeaderToken,
     NoSuccessor,
     RetryDiffers,
-    AnswerTooLong,
+    ResponseTooLong,
     ResponseEvicted,
     /// This member is unhealthy, and ends its streams.
     OutOfService,
@@ -421,7 +421,7 @@ impl RpcError {
                 Unavailable,
                 "baton: this member is unhealthy and out of service: use another endpoint, and see `batonctl status`",
             ),
-            Self::AnswerTooLong => (
+            Self::ResponseTooLong => (
                 AlreadyExists,
                 "baton: this request was already applied, but its response was too large to keep for deduplication",
             ),
@@ -808,7 +808,7 @@ impl RpcError {
             | Self::MembersTooOld
             | Self::DowngradeNotEnabled => Reason::Unsupported,
             Self::SupersededByRetry => Reason::Superseded,
-            Self::AnswerTooLong | Self::ResponseEvicted => Reason::AlreadyApplied,
+            Self::ResponseTooLong | Self::ResponseEvicted => Reason::AlreadyApplied,
             Self::PartlyApplied(_) | Self::PartlyPushed(..) => Reason::PartlyApplied,
             Self::MalformedEntry | Self::ReclaimFailed | Self::BackupFailed => Reason::Internal,
         }
@@ -996,7 +996,7 @@ impl From<ApplyError> for RpcError {
             ApplyError::QuotaNotFound => Self::QuotaNotFound,
             ApplyError::TooManyQuotas => Self::TooManyQuotas,
             ApplyError::RetryDiffers => Self::RetryDiffers,
-            ApplyError::AnswerTooLong => Self::AnswerTooLong,
+            ApplyError::ResponseTooLong => Self::ResponseTooLong,
             ApplyError::ResponseEvicted => Self::ResponseEvicted,
         }
     }

@@ -177,10 +177,10 @@ impl Context {
                     term: 0,
                     more_ids: more.to_vec(),
                 });
-                if let Ok(reply::Answer::LeaseRenew(answer)) =
+                if let Ok(reply::Answer::LeaseRenew(reply)) =
                     Box::pin(self.core.forward_renewal(leader, question)).await
                 {
-                    return [vec![answer.ttl], answer.more_ttls].concat();
+                    return [vec![reply.ttl], reply.more_ttls].concat();
                 }
             }
             Box::pin(tokio::time::sleep(RETRY_DELAY)).await;
@@ -192,20 +192,20 @@ impl Context {
         let forward = |id: i64, more_ids: Vec<i64>| async move {
             let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term, more_ids });
             match self.core.forward_to_leader(question).await {
-                Ok(reply::Answer::LeaseRenew(answer)) => Some(answer),
+                Ok(reply::Answer::LeaseRenew(reply)) => Some(reply),
                 _ => None,
             }
         };
         let (first, rest) = ids.split_first()?;
-        let answer = forward(*first, rest.to_vec()).await?;
-        let mut ttls = answer.more_ttls;
+        let reply = forward(*first, rest.to_vec()).await?;
+        let mut ttls = reply.more_ttls;
         if ttls.len() != rest.len() {
             // A leader of an earlier release renews only the first lease of a request.
-            let answers = join_all(rest.iter().map(|id| forward(*id, Vec::new()))).await;
-            let each = answers.into_iter().map(|answer| Some(answer?.ttl));
+            let responses = join_all(rest.iter().map(|id| forward(*id, Vec::new()))).await;
+            let each = responses.into_iter().map(|reply| Some(reply?.ttl));
             ttls = each.collect::<Option<_>>()?;
         }
-        ttls.insert(0, answer.ttl);
+        ttls.insert(0, reply.ttl);
         Some(ttls)
     }
 
@@ -220,10 +220,10 @@ impl Context {
                     }
                 } else {
                     let question = call::Question::LeaseRemaining(LeaseRemainingRequest { id });
-                    if let Ok(reply::Answer::LeaseRemaining(answer)) =
+                    if let Ok(reply::Answer::LeaseRemaining(reply)) =
                         self.core.forward_to_leader(question).await
                     {
-                        return answer.found.then_some(answer.remaining);
+                        return reply.found.then_some(reply.remaining);
                     }
                 }
                 tokio::time::sleep(RETRY_DELAY).await;

@@ -60,8 +60,8 @@ async fn call_from(
     server: &Tls,
     address: Option<IpAddr>,
 ) -> Result<(Option<String>, client::TlsStream<DuplexStream>), String> {
-    let (called, answered) = run_handshake(caller, server, address).await;
-    Ok((answered?, called?))
+    let (called, accepted) = run_handshake(caller, server, address).await;
+    Ok((accepted?, called?))
 }
 
 /// Runs a handshake and returns the client's and the server's results.
@@ -80,15 +80,15 @@ pub(super) async fn run_handshake(
         stream.read_u8().await?;
         Ok::<_, io::Error>(stream)
     };
-    let answering = async {
+    let accepting = async {
         let (mut stream, name) = server.accept(far, address).await?;
         stream.write_u8(1).await?;
         stream.shutdown().await?;
         Ok::<_, io::Error>(name)
     };
-    let (called, answered) = tokio::join!(calling, answering);
+    let (called, accepted) = tokio::join!(calling, accepting);
     let text = |error: io::Error| explain(error.to_string());
-    (called.map_err(text), answered.map_err(text))
+    (called.map_err(text), accepted.map_err(text))
 }
 
 #[tokio::test]
@@ -169,8 +169,8 @@ async fn a_version_1_certificate_from_a_trusted_ca_identifies_the_client() {
         let call = async |server: Arc<Tls>| {
             let (near, far) = duplex(1 << 16);
             let name = ServerName::try_from("localhost").unwrap();
-            let (_, answered) = tokio::join!(caller.connect(name, near), server.accept(far, None));
-            answered
+            let (_, accepted) = tokio::join!(caller.connect(name, near), server.accept(far, None));
+            accepted
                 .map(|(_, name)| name)
                 .map_err(|error| error.to_string())
         };
@@ -246,14 +246,14 @@ async fn listeners_and_dialers_send_an_alert_to_a_rejected_peer() {
         ),
     ] {
         let strict = member(&strict, &[rule]);
-        let (called, answered) = run_handshake(&other, &strict, None).await;
-        assert!(answered.unwrap_err().contains(reason));
+        let (called, accepted) = run_handshake(&other, &strict, None).await;
+        assert!(accepted.unwrap_err().contains(reason));
         let called = called.unwrap_err();
         assert!(called.contains(alert), "{called}");
-        let (called, answered) = run_handshake(&strict, &other, None).await;
+        let (called, accepted) = run_handshake(&strict, &other, None).await;
         assert!(called.unwrap_err().contains(reason));
-        let answered = answered.unwrap_err();
-        assert!(answered.contains(alert), "{answered}");
+        let accepted = accepted.unwrap_err();
+        assert!(accepted.contains(alert), "{accepted}");
     }
 }
 

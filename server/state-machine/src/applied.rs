@@ -140,7 +140,7 @@ pub enum ApplyError {
     #[error(
         "the request was already applied, but its response was too large to keep for deduplication"
     )]
-    AnswerTooLong,
+    ResponseTooLong,
     /// The request is a retry, and the first response is no longer stored.
     #[error("the request was already applied, but its response is no longer stored")]
     ResponseEvicted,

@@ -58,10 +58,10 @@ impl State {
             return self.applied(Err(refusal), changes);
         }
         let named = RetryableRequest::of(command);
-        if let Some(first) = named.as_ref().and_then(|named| self.answers.find(named)) {
+        if let Some(first) = named.as_ref().and_then(|named| self.dedup.find(named)) {
             return first;
         }
-        let answering = ResponseContext {
+        let response_context = ResponseContext {
             archive,
             // Every member stores the response to a retryable request, but not the payloads of a queue step.
             is_awaited: is_awaited
@@ -70,7 +70,7 @@ impl State {
         self.alarms.uses_reserve = command.uses_reserve;
         self.command_level = command.level;
         self.dedup_rules = DedupRules::of(command);
-        let outcome = self.run(term, command, answering, &mut changes);
+        let outcome = self.run(term, command, response_context, &mut changes);
         self.alarms.uses_reserve = false;
         self.command_level = 0;
         self.dedup_rules = DedupRules::default();
@@ -79,7 +79,7 @@ impl State {
             self.quotas.count_rejection(&why.prefix);
         }
         if let (Some(named), Ok(response)) = (named, &outcome) {
-            let rows = self.answers.keep(named, self.revision, response);
+            let rows = self.dedup.keep(named, self.revision, response);
             changes.rows.extend(rows);
         }
         if self.holds.count() > 0 && !changes.events.is_empty() {
@@ -92,20 +92,22 @@ impl State {
         &mut self,
         term: u64,
         command: &Command,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         let caller = command.caller.as_ref();
         let auth = &mut self.auth;
         match &command.op {
             None | Some(Op::BeginStateHash(_)) => Ok(Response::Done),
-            Some(Op::Put(request)) => self.put(caller, request, answering, changes),
+            Some(Op::Put(request)) => self.put(caller, request, response_context, changes),
             Some(Op::DeleteRange(request)) => {
-                self.delete_range(caller, request, answering, changes)
+                self.delete_range(caller, request, response_context, changes)
             }
-            Some(Op::Txn(request)) => self.txn(caller, request, answering, changes),
-            Some(Op::QueueStep(step)) => self.queue_step(caller, step, answering, changes),
-            Some(Op::AddToCounter(add)) => self.add_to_counter(caller, add, answering, changes),
+            Some(Op::Txn(request)) => self.txn(caller, request, response_context, changes),
+            Some(Op::QueueStep(step)) => self.queue_step(caller, step, response_context, changes),
+            Some(Op::AddToCounter(add)) => {
+                self.add_to_counter(caller, add, response_context, changes)
+            }
             Some(Op::Compact(request)) => self.compact(request, changes),
             Some(Op::LeaseGrant(request)) => self.lease_grant(request, changes),
             Some(Op::LeaseRevoke(request)) => self.lease_revoke(request, changes),
@@ -125,15 +127,15 @@ impl State {
             Some(Op::RoleRevokePermission(request)) => auth.revoke_permission(request, changes),
             Some(Op::AssignToken(request)) => auth.assign_token(request, changes),
             Some(Op::BindSession(request)) => self.bind_session(caller, request, changes),
-            Some(Op::DataDiffers(found)) => self.data_differs(found, answering, changes),
+            Some(Op::DataDiffers(found)) => self.data_differs(found, response_context, changes),
             Some(Op::BumpRevision(bump)) => {
-                self.bump_revision(bump.by, 0, answering, changes);
+                self.bump_revision(bump.by, 0, response_context, changes);
                 if bump.mark_compacted {
                     self.compact_to(self.revision, changes);
                 }
                 Ok(Response::Done)
             }
-            Some(Op::Invalidate(request)) => self.invalidate(request, answering, changes),
+            Some(Op::Invalidate(request)) => self.invalidate(request, response_context, changes),
             Some(Op::V2Change(change)) => self.change_v2(change, changes),
             Some(Op::V2Expire(expire)) => {
                 self.alarms.admit()?;
@@ -191,7 +193,7 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         request: &PutRequest,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         self.alarms.admit_growth()?;
@@ -202,7 +204,7 @@ impl State {
         }
         self.check_put_quotas(request)?;
         let mut next = NextRevision::begin(self, changes);
-        let response = next.put(request, answering);
+        let response = next.put(request, response_context);
         next.commit();
         Ok(Response::Put(response))
     }
@@ -211,11 +213,11 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         add: &AddToCounter,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         let sum = match self.index.get(&add.key) {
-            Some(pair) => with_value(pair, answering.archive, |stored| {
+            Some(pair) => with_value(pair, response_context.archive, |stored| {
                 counter::sum(Some(stored), add.delta)
             }),
             None => counter::sum(None, add.delta),
@@ -226,7 +228,7 @@ impl State {
             value: value.to_string().into(),
             ..PutRequest::default()
         };
-        self.put(caller, &put, answering, changes)?;
+        self.put(caller, &put, response_context, changes)?;
         let before = value - add.delta;
         Ok(Response::Count(CountResponse { value, before }))
     }
@@ -235,13 +237,13 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         request: &DeleteRangeRequest,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         self.alarms.admit()?;
         self.admit_write(caller, &request.key, &request.range_end)?;
         let mut next = NextRevision::begin(self, changes);
-        let response = next.delete_range(request, answering);
+        let response = next.delete_range(request, response_context);
         next.commit();
         Ok(Response::DeleteRange(response))
     }
@@ -250,19 +252,19 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         request: &TxnRequest,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         if txn::may_grow(request) {
             self.alarms.admit_growth()?;
         }
         self.alarms.admit()?;
-        let branches = Branches::decide(self, request, answering.archive);
+        let branches = Branches::decide(self, request, response_context.archive);
         txn::check(self, request, &branches)?;
         self.admit_changes(caller, request, &branches)?;
         self.check_txn_quotas(request, &branches)?;
         let mut next = NextRevision::begin(self, changes);
-        let response = txn::run(&mut next, request, &branches, answering);
+        let response = txn::run(&mut next, request, &branches, response_context);
         next.commit();
         Ok(Response::Txn(response))
     }
@@ -388,7 +390,7 @@ impl State {
     fn data_differs(
         &mut self,
         found: &DataDiffers,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         let member = found.member_id;
@@ -400,7 +402,7 @@ impl State {
             changes.rows.push(row);
             changes.effects.push(Effect::AlarmsChanged);
             changes.effects.push(Effect::DataDiffers { member });
-            self.bump_revision(found.bump_revision_by, member, answering, changes);
+            self.bump_revision(found.bump_revision_by, member, response_context, changes);
         }
         Ok(Response::Done)
     }

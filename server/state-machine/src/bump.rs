@@ -21,7 +21,7 @@ impl State {
         &mut self,
         by: u64,
         member: u64,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) {
         if by == 0 {
@@ -36,7 +36,7 @@ impl State {
             ..PutRequest::default()
         };
         let mut written = NextRevision::begin(self, changes);
-        written.put(&marker, answering);
+        written.put(&marker, response_context);
         written.commit();
         let mut deleted = NextRevision::begin(self, changes);
         deleted.delete_key(key);

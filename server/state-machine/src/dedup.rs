@@ -165,7 +165,7 @@ impl DedupTable {
             return Err(ApplyError::RetryDiffers);
         }
         Ok(Some(Remembered {
-            note: stored.note.ok_or(ApplyError::AnswerTooLong)?,
+            note: stored.note.ok_or(ApplyError::ResponseTooLong)?,
             response: stored.answer.map(response),
             revision: stored.revision,
         }))
@@ -180,8 +180,8 @@ impl DedupTable {
             _ if stored.asked != request.asked || request.note.is_some() => {
                 Err(ApplyError::RetryDiffers)
             }
-            None => Err(ApplyError::AnswerTooLong),
-            Some(answer) => Ok(response(answer)),
+            None => Err(ApplyError::ResponseTooLong),
+            Some(stored_response) => Ok(response(stored_response)),
         });
         Some(Applied {
             revision,
@@ -244,7 +244,7 @@ impl DedupTable {
         }
         let stored = Bytes::from(stored.encode_to_vec());
         let number = self.first + self.kept.len() as u64;
-        let mut rows = vec![rows::answer(number, Some(stored.clone()))];
+        let mut rows = vec![rows::dedup_entry(number, Some(stored.clone()))];
         self.insert_encoded(number, stored);
         rows.extend(self.forget(RESPONSES_MAX, request.rules));
         rows
@@ -255,11 +255,11 @@ impl DedupTable {
         if self.kept.is_empty() {
             self.first = number;
         }
-        let Ok(answer) = StoredAnswer::decode(stored.clone()) else {
+        let Ok(entry) = StoredAnswer::decode(stored.clone()) else {
             return false;
         };
         // The ID is a slice of `stored`, so it does not keep the request's frame alive.
-        let is_new = self.numbers.insert(answer.retry_id, number).is_none();
+        let is_new = self.numbers.insert(entry.retry_id, number).is_none();
         let is_next = number == self.first + self.kept.len() as u64;
         self.bytes += stored.len();
         self.kept.push_back(stored);
@@ -278,11 +278,11 @@ impl DedupTable {
             && let Some(stored) = self.kept.pop_front()
         {
             self.bytes -= stored.len();
-            if let Ok(answer) = StoredAnswer::decode(stored) {
-                self.numbers.remove(&answer.retry_id);
-                fingerprints.push(fingerprint(&answer.retry_id, answer.asked));
+            if let Ok(entry) = StoredAnswer::decode(stored) {
+                self.numbers.remove(&entry.retry_id);
+                fingerprints.push(fingerprint(&entry.retry_id, entry.asked));
             }
-            rows.push(rows::answer(self.first, None));
+            rows.push(rows::dedup_entry(self.first, None));
             self.first += 1;
         }
         if let DedupRules::Scoped { time } = rules {
@@ -301,11 +301,11 @@ fn fingerprint(id: &[u8], asked: u32) -> u64 {
     xxh3_64_with_seed(id, asked.into())
 }
 
-fn response(answer: Answer) -> Response {
-    match answer {
-        Answer::Put(answer) => Response::Put(answer),
-        Answer::DeleteRange(answer) => Response::DeleteRange(answer),
-        Answer::Txn(answer) => Response::Txn(answer),
+fn response(response: Answer) -> Response {
+    match response {
+        Answer::Put(response) => Response::Put(response),
+        Answer::DeleteRange(response) => Response::DeleteRange(response),
+        Answer::Txn(response) => Response::Txn(response),
         Answer::QueueStep(result) => result.into(),
     }
 }
@@ -331,12 +331,12 @@ mod tests {
             rules: DedupRules::Shared,
             note: None,
         };
-        let mut answers = DedupTable::default();
+        let mut dedup = DedupTable::default();
         let mut rows = BTreeMap::new();
         for (revision, name) in (1..).zip(["a", "b", "c"]) {
-            let answer = Response::Put(Default::default());
-            let mut changed = answers.keep(named(name), revision, &answer);
-            changed.extend(answers.forget(2, DedupRules::Shared));
+            let response = Response::Put(Default::default());
+            let mut changed = dedup.keep(named(name), revision, &response);
+            changed.extend(dedup.forget(2, DedupRules::Shared));
             for row in changed {
                 match row.value {
                     Some(value) => rows.insert(row.key, value),
@@ -344,13 +344,13 @@ mod tests {
                 };
             }
         }
-        let known = |name| answers.find(&named(name)).map(|first| first.revision);
+        let known = |name| dedup.find(&named(name)).map(|first| first.revision);
         assert_eq!(["a", "b", "c"].map(known), [None, Some(2), Some(3)]);
         let mut restored = DedupTable::default();
         for (key, value) in rows {
-            let number = key.strip_prefix(rows::ANSWER).and_then(rows::number_of);
+            let number = key.strip_prefix(rows::DEDUP).and_then(rows::number_of);
             assert!(restored.insert_encoded(number.unwrap(), value));
         }
-        assert_eq!(restored, answers);
+        assert_eq!(restored, dedup);
     }
 }

@@ -61,7 +61,7 @@ impl InitialState {
             all.push(rows::history(holds_kept));
         }
         let responses = (0..).zip(responses);
-        all.extend(responses.map(|(number, response)| rows::answer(number, Some(response))));
+        all.extend(responses.map(|(number, response)| rows::dedup_entry(number, Some(response))));
         let guards = self.guards.into_iter();
         all.extend(guards.map(|(prefix, lock)| rows::guard(&prefix, Some(lock))));
         for SetQuota { subject, limits } in self.quotas {

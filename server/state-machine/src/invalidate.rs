@@ -17,11 +17,11 @@ impl State {
     pub(crate) fn invalidate(
         &mut self,
         request: &Invalidate,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         if request.bump_counters > 0 {
-            self.bump_counters(request.bump_counters, answering, changes);
+            self.bump_counters(request.bump_counters, response_context, changes);
         }
         if request.revoke_holds {
             let leases = self.leases_from(i64::MIN);
@@ -38,7 +38,7 @@ impl State {
     fn bump_counters(
         &mut self,
         amount: i64,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) {
         let all = txn::prefix(&counter::PREFIX.into());
@@ -47,7 +47,7 @@ impl State {
         let puts = counters.filter_map(|counter| {
             let visible = self.index.get(counter.key())?;
             let lease = visible.0.lease;
-            let value = with_value(visible, answering.archive, parse_decimal::<i64>)?;
+            let value = with_value(visible, response_context.archive, parse_decimal::<i64>)?;
             Some(PutRequest {
                 key: Bytes::copy_from_slice(counter.key()),
                 value: value.saturating_add(amount).to_string().into(),
@@ -58,7 +58,7 @@ impl State {
         let puts: Vec<PutRequest> = puts.collect();
         let mut next = NextRevision::begin(self, changes);
         for put in &puts {
-            next.put(put, answering);
+            next.put(put, response_context);
         }
         next.commit();
     }

@@ -175,9 +175,9 @@ impl State {
                 .try_into()
                 .map_err(|_| malformed("invalid revision"))?;
             self.compact_revision = i64::from_be_bytes(revision);
-        } else if let Some(number) = key.strip_prefix(rows::ANSWER) {
+        } else if let Some(number) = key.strip_prefix(rows::DEDUP) {
             let number = rows::number_of(number).ok_or_else(|| malformed("invalid number"))?;
-            if !self.answers.insert_encoded(number, value) {
+            if !self.dedup.insert_encoded(number, value) {
                 return Err(malformed(
                     "the deduplication record is invalid or out of sequence",
                 ));
@@ -186,7 +186,7 @@ impl State {
             let number = rows::number_of(number).ok_or_else(|| malformed("invalid number"))?;
             let batch = EvictedRequests::decode(value)
                 .map_err(|_| malformed("invalid deduplication record"))?;
-            self.answers.evicted.restore(number, batch);
+            self.dedup.evicted.restore(number, batch);
         } else if let Some(lease) = key.strip_prefix(rows::AUTH_SESSION) {
             let lease = rows::number_of(lease).ok_or_else(|| malformed("invalid lease ID"))?;
             let binding =

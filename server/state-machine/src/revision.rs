@@ -49,14 +49,18 @@ impl<'a> NextRevision<'a> {
         }
     }
 
-    pub fn put(&mut self, request: &PutRequest, answering: ResponseContext<'_>) -> PutResponse {
+    pub fn put(
+        &mut self,
+        request: &PutRequest,
+        response_context: ResponseContext<'_>,
+    ) -> PutResponse {
         let rev = self.next_rev();
         let State { index, leases, .. } = &mut *self.state;
         let Written {
             row,
             event,
             repeated,
-        } = index.put(rev, request, answering.archive);
+        } = index.put(rev, request, response_context.archive);
         let lease_before = event.lease_before();
         if lease_before != event.kv.lease {
             leases.detach(lease_before, &request.key);
@@ -67,7 +71,7 @@ impl<'a> NextRevision<'a> {
             }
         }
         let previous = event.previous.as_ref().filter(|_| request.prev_kv);
-        let prev_kv = previous.and_then(|previous| answering.pair(previous));
+        let prev_kv = previous.and_then(|previous| response_context.pair(previous));
         self.push(row, event, repeated);
         PutResponse {
             header: None,
@@ -78,7 +82,7 @@ impl<'a> NextRevision<'a> {
     pub fn delete_range(
         &mut self,
         request: &DeleteRangeRequest,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
     ) -> DeleteRangeResponse {
         let before = self.events.len();
         self.delete(&KeyRange::new(
@@ -89,7 +93,7 @@ impl<'a> NextRevision<'a> {
         let mut prev_kvs = Vec::new();
         if request.prev_kv {
             let previous = deleted.iter().filter_map(|event| event.previous.as_ref());
-            prev_kvs.extend(previous.filter_map(|previous| answering.pair(previous)));
+            prev_kvs.extend(previous.filter_map(|previous| response_context.pair(previous)));
         }
         let deleted = deleted.len() as i64;
         DeleteRangeResponse {

@@ -41,7 +41,7 @@ pub(crate) const REV_KEY_LEN: usize = 17;
 pub(crate) const TOMBSTONE_MARK: u8 = b't';
 
 pub(crate) const ALARM: &[u8] = b"alarm/";
-pub(crate) const ANSWER: &[u8] = b"answer/";
+pub(crate) const DEDUP: &[u8] = b"answer/";
 pub(crate) const AUTH: &[u8] = b"auth";
 pub(crate) const AUTH_ROLE: &[u8] = b"auth/role/";
 pub(crate) const AUTH_SESSION: &[u8] = b"auth/session/";
@@ -191,8 +191,8 @@ fn meta(prefix: &[u8], number: u64, value: Option<Bytes>) -> RowChange {
     }
 }
 
-pub(crate) fn answer(number: u64, value: Option<Bytes>) -> RowChange {
-    meta(ANSWER, number, value)
+pub(crate) fn dedup_entry(number: u64, value: Option<Bytes>) -> RowChange {
+    meta(DEDUP, number, value)
 }
 
 pub(crate) fn evicted(number: u64, batch: Option<&EvictedRequests>) -> RowChange {

@@ -34,7 +34,7 @@ pub struct State {
     pub(crate) guards: Guards,
     pub(crate) quotas: Quotas,
     pub(crate) holds: Holds,
-    pub(crate) answers: DedupTable,
+    pub(crate) dedup: DedupTable,
     pub(crate) v2: v2::Tree,
     pub(crate) queue_cursors: Cursors,
     /// Feature level of the command that is running, and 0 between commands.
@@ -64,7 +64,7 @@ impl State {
             guards: Guards::default(),
             quotas: Quotas::default(),
             holds: Holds::default(),
-            answers: DedupTable::default(),
+            dedup: DedupTable::default(),
             v2: v2::Tree::default(),
             queue_cursors: Cursors::default(),
             command_level: 0,
@@ -77,7 +77,7 @@ impl State {
     /// # Errors
     /// A different request used the same ID, or the response is not stored.
     pub fn recall(&self, caller: &Caller) -> Result<Option<Remembered>, ApplyError> {
-        self.answers.recall(caller)
+        self.dedup.recall(caller)
     }
 
     pub(crate) fn check_lease(&self, put: &PutRequest) -> Result<(), ApplyError> {
@@ -152,7 +152,7 @@ impl State {
 
     /// Returns the encoded responses that are kept to deduplicate retries, oldest first.
     pub fn stored_responses(&self) -> impl Iterator<Item = &Bytes> {
-        self.answers.responses()
+        self.dedup.responses()
     }
 
     /// Returns each guarded prefix with the lock that a writer must hold.

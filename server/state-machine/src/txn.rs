@@ -260,16 +260,16 @@ pub(crate) fn run(
     next: &mut NextRevision<'_>,
     txn: &TxnRequest,
     branches: &Branches,
-    answering: ResponseContext<'_>,
+    response_context: ResponseContext<'_>,
 ) -> TxnResponse {
-    run_one(next, txn, &mut branches.walk(), answering)
+    run_one(next, txn, &mut branches.walk(), response_context)
 }
 
 fn run_one(
     next: &mut NextRevision<'_>,
     txn: &TxnRequest,
     branches: &mut impl Iterator<Item = bool>,
-    answering: ResponseContext<'_>,
+    response_context: ResponseContext<'_>,
 ) -> TxnResponse {
     let succeeded = branches.next().unwrap_or_default();
     let ops = taken(txn, succeeded);
@@ -277,22 +277,29 @@ fn run_one(
     for op in ops {
         let response = op.request.as_ref().map(|request| match request {
             Request::RequestRange(request) => {
-                let range = || range_now(next.state(), next.visible(), request, answering.archive);
-                let found = answering.is_awaited.then(range);
+                let range = || {
+                    range_now(
+                        next.state(),
+                        next.visible(),
+                        request,
+                        response_context.archive,
+                    )
+                };
+                let found = response_context.is_awaited.then(range);
                 Response::ResponseRange(found.unwrap_or_default())
             }
             Request::RequestPut(request) => {
-                let mut response = next.put(request, answering);
+                let mut response = next.put(request, response_context);
                 response.header = Some(at_revision(next.visible()));
                 Response::ResponsePut(response)
             }
             Request::RequestDeleteRange(request) => {
-                let mut response = next.delete_range(request, answering);
+                let mut response = next.delete_range(request, response_context);
                 response.header = Some(at_revision(next.visible()));
                 Response::ResponseDeleteRange(response)
             }
             Request::RequestTxn(nested) => {
-                let mut response = run_one(next, nested, branches, answering);
+                let mut response = run_one(next, nested, branches, response_context);
                 response.header = Some(ResponseHeader::default());
                 Response::ResponseTxn(response)
             }

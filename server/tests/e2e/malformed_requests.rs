@@ -464,14 +464,14 @@ async fn a_hundred_thousand_pipelined_keepalives_all_get_a_response() {
     let status = responses.trailers().and_then(|map| map.get("grpc-status"));
     assert_eq!(status.expect("a status"), "0");
     let mut bytes = responses.to_bytes();
-    let mut answered = 0;
+    let mut responded = 0;
     while bytes.has_remaining() {
         assert_eq!(bytes.get_u8(), 0, "not compressed");
         let length = bytes.get_u32() as usize;
         bytes.advance(length);
-        answered += 1;
+        responded += 1;
     }
-    assert_eq!(answered, MESSAGES);
+    assert_eq!(responded, MESSAGES);
 }
 
 #[tokio::test]

@@ -119,8 +119,8 @@ impl<T: Send + 'static> Call<T> {
 
     /// Waits for the RPC to complete.
     pub async fn response(mut self) -> Result<Response<T>, Status> {
-        let answered = tokio::time::timeout(TIMEOUT, &mut self.0).await;
-        answered.expect("timed out").expect("no panic")
+        let result = tokio::time::timeout(TIMEOUT, &mut self.0).await;
+        result.expect("timed out").expect("no panic")
     }
 
     /// Cancels the RPC.

@@ -78,9 +78,9 @@ fn a_partitioned_leader_acknowledges_nothing() {
             let isolated = cluster.leader();
             cluster.isolate(isolated);
             let core = leader(&cluster);
-            let answer = core.propose(INTERNAL_CALLER, put_request("k", 0));
-            let answer = tokio::time::timeout(Duration::from_millis(200), answer).await;
-            !matches!(answer, Ok(Ok(_)))
+            let response = core.propose(INTERNAL_CALLER, put_request("k", 0));
+            let response = tokio::time::timeout(Duration::from_millis(200), response).await;
+            !matches!(response, Ok(Ok(_)))
         })
     });
 }
@@ -152,7 +152,7 @@ async fn request_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
         node.acceptor().clone()
     };
     let (ask, asked) = mpsc::channel(1);
-    let (answer, mut answers) = mpsc::channel(1);
+    let (reply_tx, mut responses) = mpsc::channel(1);
     let hello = Hello {
         cluster_id: CLUSTER_ID,
         from: vote.member_id,
@@ -163,7 +163,7 @@ async fn request_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
         ..Hello::default()
     };
     let stream = PeerStream {
-        tx: answer,
+        tx: reply_tx,
         rx: ReceiverStream::new(asked).boxed(),
     };
     acceptor.accept(hello, stream).expect("a stream");
@@ -179,7 +179,7 @@ async fn request_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
     };
     let kind = Some(frame::Kind::Call(call));
     ask.send(Frame { kind }).await.expect("the stream is open");
-    match answers.recv().await.and_then(|frame| frame.kind) {
+    match responses.recv().await.and_then(|frame| frame.kind) {
         Some(frame::Kind::Reply(reply)) => {
             matches!(reply.answer, Some(reply::Answer::Vote(vote)) if vote.granted)
         }

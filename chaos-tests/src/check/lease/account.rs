@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::history::{Answer, History, Member, Nanos, Operation, Outcome, Request, nanos};
+use crate::history::{History, Member, Nanos, Operation, Outcome, Request, Response, nanos};
 
 /// An acknowledged grant or renewal, which guarantees the TTL from its invocation.
 #[derive(Debug, Clone, Copy)]
@@ -116,8 +116,8 @@ impl Account {
 
     /// Like [`Account::promised_by`], for the operations that completed before `at`.
     pub fn promised_before(&self, at: Nanos) -> Option<Nanos> {
-        let answered = self.promises_by(at).filter(|promise| promise.returned < at);
-        let until = answered.map(|promise| promise.until).max();
+        let succeeded = self.promises_by(at).filter(|promise| promise.returned < at);
+        let until = succeeded.map(|promise| promise.until).max();
         until.filter(|_| self.maybe_granted == 0)
     }
 
@@ -189,7 +189,7 @@ fn enter(accounts: &mut BTreeMap<i64, Account>, op: &Operation) {
         returned: op.returned,
     };
     match (&op.request, &op.outcome) {
-        (Request::LeaseGrant(_), Outcome::Ok(Answer::LeaseGrant(granted))) => {
+        (Request::LeaseGrant(_), Outcome::Ok(Response::LeaseGrant(granted))) => {
             let account = accounts.entry(granted.id).or_default();
             account.ttl = Some(granted.ttl);
             account.longest_ttl = account.longest_ttl.max(granted.ttl);
@@ -201,10 +201,10 @@ fn enter(accounts: &mut BTreeMap<i64, Account>, op: &Operation) {
             account.longest_ttl = account.longest_ttl.max(request.ttl);
             account.maybe_renewed.push((op.called, op.returned));
         }
-        (Request::LeaseKeepAlive(request), Outcome::Ok(Answer::LeaseKeepAlive(answer))) => {
+        (Request::LeaseKeepAlive(request), Outcome::Ok(Response::LeaseKeepAlive(response))) => {
             let account = accounts.entry(request.id).or_default();
-            if answer.ttl > 0 {
-                account.renewals.push(promise(op, answer.ttl));
+            if response.ttl > 0 {
+                account.renewals.push(promise(op, response.ttl));
             } else {
                 account.gone.push(gone);
             }
@@ -220,14 +220,14 @@ fn enter(accounts: &mut BTreeMap<i64, Account>, op: &Operation) {
                 called: op.called,
                 returned: op.returned,
                 acknowledged: match &op.outcome {
-                    Outcome::Ok(answer) => Some(answer.header().revision),
+                    Outcome::Ok(response) => Some(response.header().revision),
                     _ => None,
                 },
             });
         }
-        (Request::LeaseTimeToLive(request), Outcome::Ok(Answer::LeaseTimeToLive(answer))) => {
+        (Request::LeaseTimeToLive(request), Outcome::Ok(Response::LeaseTimeToLive(response))) => {
             let account = accounts.entry(request.id).or_default();
-            if answer.ttl < 0 {
+            if response.ttl < 0 {
                 account.gone.push(gone);
             } else {
                 account.left.push(RemainingTtl {
@@ -235,8 +235,8 @@ fn enter(accounts: &mut BTreeMap<i64, Account>, op: &Operation) {
                     member: op.member,
                     called: op.called,
                     returned: op.returned,
-                    ttl: answer.ttl,
-                    granted_ttl: Some(answer.granted_ttl),
+                    ttl: response.ttl,
+                    granted_ttl: Some(response.granted_ttl),
                 });
             }
         }

@@ -21,7 +21,7 @@ use self::account::{Account, Promise, accounts};
 use super::deleters::Deleters;
 use super::event_log::{self, EventLog};
 use super::timing::Timing;
-use crate::history::{Answer, History, Member, MemberEvent, Nanos, nanos};
+use crate::history::{History, Member, MemberEvent, Nanos, Response, nanos};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 
@@ -429,8 +429,8 @@ impl Judge {
             .filter(|step| matches!(step.event, MemberEvent::Started { .. }))
             .map(|step| (step.member, step.at))
             .collect();
-        for (op, answer) in history.answered() {
-            let Answer::LeaseLeases(list) = answer else {
+        for (op, response) in history.successes() {
+            let Response::LeaseLeases(list) = response else {
                 continue;
             };
             let listed: BTreeSet<i64> = list.leases.iter().map(|lease| lease.id).collect();
@@ -498,27 +498,27 @@ mod tests {
     const LEASE: i64 = 7;
     const SECOND: Nanos = 1_000_000_000;
 
-    fn operation(member: Member, at: Nanos, request: Request, answer: Answer) -> Operation {
+    fn operation(member: Member, at: Nanos, request: Request, response: Response) -> Operation {
         let during = at..at + SECOND / 10;
         Operation {
             member,
-            ..testing::operation("lease", at, during, request, Outcome::Ok(answer))
+            ..testing::operation("lease", at, during, request, Outcome::Ok(response))
         }
     }
 
     fn granted_for(ttl: i64, member: Member, at: Nanos) -> Operation {
         let request = pb::LeaseGrantRequest { id: LEASE, ttl };
-        let answer = pb::LeaseGrantResponse {
+        let response = pb::LeaseGrantResponse {
             header: Some(header(1, 1)),
             id: LEASE,
             ttl,
             ..Default::default()
         };
-        operation(member, at, request.into(), Answer::LeaseGrant(answer))
+        operation(member, at, request.into(), Response::LeaseGrant(response))
     }
 
     fn there(ttl: i64, at: Nanos) -> Operation {
-        let answer = pb::LeaseTimeToLiveResponse {
+        let response = pb::LeaseTimeToLiveResponse {
             header: Some(header(1, 1)),
             id: LEASE,
             ttl,
@@ -529,16 +529,16 @@ mod tests {
             id: LEASE,
             keys: false,
         };
-        operation(1, at, request.into(), Answer::LeaseTimeToLive(answer))
+        operation(1, at, request.into(), Response::LeaseTimeToLive(response))
     }
 
     fn not_listed(member: Member, at: Nanos) -> Operation {
-        let answer = pb::LeaseLeasesResponse {
+        let response = pb::LeaseLeasesResponse {
             header: Some(header(1, 1)),
             leases: Vec::new(),
         };
         let request = pb::LeaseLeasesRequest {}.into();
-        operation(member, at, request, Answer::LeaseLeases(answer))
+        operation(member, at, request, Response::LeaseLeases(response))
     }
 
     fn wrong(operations: Vec<Operation>) -> Vec<String> {

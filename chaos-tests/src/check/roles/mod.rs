@@ -122,8 +122,8 @@ fn wrong(
             });
         }
         Outcome::Failed(_) => return None,
-        Outcome::Ok(answer) => {
-            let revision = answer.header().revision;
+        Outcome::Ok(response) => {
+            let revision = response.header().revision;
             let (from, above, below) = match effects::kind(operation)? {
                 Kind::Write => (called, revision, revision - 1),
                 Kind::Read => (called, revision, revision),

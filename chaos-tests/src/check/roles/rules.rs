@@ -90,7 +90,7 @@ impl Rules {
         for change in changes {
             let from = known.before(change.called);
             let to = match &change.outcome {
-                Outcome::Ok(answer) => answer.header().revision,
+                Outcome::Ok(response) => response.header().revision,
                 // Not later than the next change.
                 Outcome::Failed(_) | Outcome::Unknown(_) => i64::MAX,
             };
@@ -336,19 +336,19 @@ mod tests {
 
     use super::*;
     use crate::check::testing::header;
-    use crate::history::{Answer, Error, History, Record};
+    use crate::history::{Error, History, Record, Response};
     use crate::workload::auth::{grant_permission, grant_role, keys};
 
     /// Builds rules from administrator requests that are ten time units apart and take five each. Each has its own revision,
     /// starting at 1. `None` stands for a lost response.
-    fn rules(requests: Vec<(Request, Option<Answer>)>) -> Rules {
-        let operations = (1..).zip(requests).map(|(number, (request, answer))| {
+    fn rules(requests: Vec<(Request, Option<Response>)>) -> Rules {
+        let operations = (1..).zip(requests).map(|(number, (request, response))| {
             let mut operation = crate::check::testing::put_acknowledged(0, number * 10 + 5);
             operation.id = number;
             operation.called = number * 10;
             operation.request = request;
-            operation.outcome = match answer {
-                Some(answer) => Outcome::Ok(answer),
+            operation.outcome = match response {
+                Some(response) => Outcome::Ok(response),
                 None => Outcome::Unknown(Error::new(4, "no response in time")),
             };
             Record::Operation(operation)
@@ -379,7 +379,7 @@ mod tests {
         )
     }
 
-    fn given() -> Vec<(Request, Option<Answer>)> {
+    fn given() -> Vec<(Request, Option<Response>)> {
         let enabled = pb::AuthEnableResponse {
             header: Some(header(1, 1)),
         };
@@ -392,12 +392,15 @@ mod tests {
         vec![
             (
                 pb::AuthEnableRequest::default().into(),
-                Some(Answer::AuthEnable(enabled)),
+                Some(Response::AuthEnable(enabled)),
             ),
-            (grant_role("ada", "r"), Some(Answer::UserGrantRole(granted))),
+            (
+                grant_role("ada", "r"),
+                Some(Response::UserGrantRole(granted)),
+            ),
             (
                 grant_permission("r", keys("k/", Type::Read)),
-                Some(Answer::RoleGrantPermission(permitted)),
+                Some(Response::RoleGrantPermission(permitted)),
             ),
         ]
     }
@@ -428,10 +431,10 @@ mod tests {
         requests.extend([
             (revoke.into(), None),
             // The revocation may still take effect later.
-            (again, Some(Answer::RoleGrantPermission(permitted))),
+            (again, Some(Response::RoleGrantPermission(permitted))),
             (
                 pb::AuthRoleDeleteRequest { role: "r".into() }.into(),
-                Some(Answer::RoleDelete(removed)),
+                Some(Response::RoleDelete(removed)),
             ),
         ]);
         let rules = rules(requests);
@@ -447,13 +450,13 @@ mod tests {
         requests.extend([
             (
                 pb::AuthRoleDeleteRequest { role: "r".into() }.into(),
-                Some(Answer::RoleDelete(pb::AuthRoleDeleteResponse {
+                Some(Response::RoleDelete(pb::AuthRoleDeleteResponse {
                     header: header(9),
                 })),
             ),
             (
                 grant_role("guest", "other"),
-                Some(Answer::UserGrantRole(pb::AuthUserGrantRoleResponse {
+                Some(Response::UserGrantRole(pb::AuthUserGrantRoleResponse {
                     header: header(4),
                 })),
             ),

@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 use super::process::{kill_all, restart_stopped};
 use super::{FaultResult, Injection, Nemesis, idle, names};
 use crate::client::Client;
-use crate::history::{Answer, Member, Outcome};
+use crate::history::{Member, Outcome, Response};
 use crate::plan::Target;
 use crate::real::backup;
 use crate::real::wait::until;
@@ -35,10 +35,10 @@ pub(super) async fn compact(injection: &mut Injection, behind: i64) -> FaultResu
             count_only: true,
             ..Default::default()
         };
-        let Outcome::Ok(answer) = client.call(look).await else {
+        let Outcome::Ok(response) = client.call(look).await else {
             continue;
         };
-        let newest = answer.header().revision;
+        let newest = response.header().revision;
         let revision = newest - behind;
         if revision < 2 {
             return idle("there is no history to compact yet");
@@ -131,12 +131,12 @@ pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> FaultResul
     let request = request_to_lead(injection, successor).await?;
     injection.installing();
     kill_all(&nodes).await;
-    let answer = match client(injection, leader).call(request).await {
+    let response = match client(injection, leader).call(request).await {
         Outcome::Ok(_) => "the call reported success".to_owned(),
         Outcome::Failed(error) | Outcome::Unknown(error) => error.message,
     };
     injection.proved(format!(
-        "m{leader} was asked to transfer leadership to m{successor}, which was down: {answer}"
+        "m{leader} was asked to transfer leadership to m{successor}, which was down: {response}"
     ));
     injection.hold().await;
     injection.healing();
@@ -170,7 +170,7 @@ async fn request_to_lead(
     let asked = client(injection, successor)
         .call(pb::StatusRequest::default())
         .await;
-    let Outcome::Ok(Answer::Status(status)) = asked else {
+    let Outcome::Ok(Response::Status(status)) = asked else {
         return idle(format!("m{successor} does not respond"));
     };
     Ok(pb::MoveLeaderRequest {

@@ -74,19 +74,19 @@ pub(super) async fn files(
     injection.proved(said.join("; "));
     let rebuilds = kind == FileKind::State && !refused;
     let mut cut_off = Some(cut_off);
-    let mut answered = false;
+    let mut responded = false;
     if rebuilds {
         if let Some((rule, _network)) = cut_off.take() {
             rule.remove().await?;
         }
-        answered = true;
+        responded = true;
         for node in &nodes {
-            answered &= node.answers(REBUILD_TIMEOUT).await;
+            responded &= node.responds_within(REBUILD_TIMEOUT).await;
         }
     }
     injection.hold().await;
     injection.healing();
-    if answered {
+    if responded {
         for node in &nodes {
             fs::remove_dir_all(saved(injection, node))?;
         }

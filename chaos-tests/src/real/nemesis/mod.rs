@@ -189,7 +189,7 @@ impl Injection {
         match fault {
             Fault::Isolate { target } => partition::isolate(self, target).await,
             Fault::OneWay { target, inbound } => partition::one_way(self, target, inbound).await,
-            Fault::AnswersNobody { target } => partition::answers_nobody(self, target).await,
+            Fault::AnswersNobody { target } => partition::drop_inbound(self, target).await,
             Fault::CutLink { target } => partition::link(self, target).await,
             Fault::Bridge => partition::bridge(self).await,
             Fault::Ring => partition::ring(self).await,

@@ -56,7 +56,7 @@ pub(super) async fn one_way(
 }
 
 /// The target's outbound connections are unaffected, because their replies go to ephemeral ports.
-pub(super) async fn answers_nobody(injection: &mut Injection, target: Target) -> FaultResult {
+pub(super) async fn drop_inbound(injection: &mut Injection, target: Target) -> FaultResult {
     need("nft")?;
     let inside = injection.aim(target).await?;
     let outside = others(injection, &inside)?;

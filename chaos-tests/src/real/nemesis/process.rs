@@ -189,7 +189,7 @@ pub(super) async fn restart_stopped(nodes: &[Arc<Node>]) -> anyhow::Result<Strin
     let mut quiet = Vec::new();
     let mut ended = Vec::new();
     for node in nodes {
-        if !node.answers(START_TIMEOUT).await {
+        if !node.responds_within(START_TIMEOUT).await {
             let list = if node.runs() { &mut quiet } else { &mut ended };
             list.push(node.member);
         }

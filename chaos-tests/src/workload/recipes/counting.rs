@@ -7,7 +7,7 @@ use baton_proto::v1::{ArriveAtLatchRequest, CountRequest, ResetLatchRequest, Wai
 use baton_recipes::{CountdownLatch, Error, Grant};
 use rand::Rng;
 
-use super::rpc::{NoAnswer, method};
+use super::rpc::{NoResponse, method};
 use super::{Actor, Done, Incarnation};
 use crate::history::{Nanos, RecipeEvent, Share};
 
@@ -61,9 +61,9 @@ impl Actor {
                 self.tell("hits", asked, RecipeEvent::Counted(counted.value))
             }
             Ok(counted) => self.tell("hits", asked, RecipeEvent::Added(Some(counted.value))),
-            Err(NoAnswer::Unknown) if add == 0 => {}
-            Err(NoAnswer::Unknown) => self.tell("hits", asked, RecipeEvent::Added(None)),
-            Err(NoAnswer::Refused) => {}
+            Err(NoResponse::Unknown) if add == 0 => {}
+            Err(NoResponse::Unknown) => self.tell("hits", asked, RecipeEvent::Added(None)),
+            Err(NoResponse::Refused) => {}
         }
     }
 

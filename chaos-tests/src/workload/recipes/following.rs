@@ -223,8 +223,8 @@ impl Actor {
         if !self.carelessly || self.rng.random() {
             fields = fields.then(put("other"));
         }
-        let answer = client.txn(fields).await?;
+        let response = client.txn(fields).await?;
         set.acknowledge();
-        Ok(answer.header.map_or(0, |header| header.revision))
+        Ok(response.header.map_or(0, |header| header.revision))
     }
 }

@@ -14,7 +14,7 @@ use baton_recipes::{Error, Failed, NewJob, Queue};
 use rand::Rng;
 use tokio::time::Instant;
 
-use super::rpc::{NoAnswer, method};
+use super::rpc::{NoResponse, method};
 use super::{Actor, Done, HoldRecord, Incarnation, RETRY_DELAY, Role};
 use crate::history::{Nanos, RecipeEvent, RecipeOp, Share};
 
@@ -206,8 +206,8 @@ impl Actor {
         };
         let told = match pushed {
             Ok(()) => self.now(),
-            Err(NoAnswer::Unknown) => Nanos::MAX,
-            Err(NoAnswer::Refused) => return,
+            Err(NoResponse::Unknown) => Nanos::MAX,
+            Err(NoResponse::Refused) => return,
         };
         let pushed = jobs.iter().map(|job| RecipeOp {
             told,

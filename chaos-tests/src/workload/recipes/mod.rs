@@ -302,9 +302,9 @@ impl Actor {
         let asked = self.now();
         let lease = life.session.id().lease();
         while life.session.is_alive() {
-            let answer = life.process.client.time_to_live(lease, true).await;
-            let left = answer.map(|answer| {
-                let keys = answer.keys.into_iter();
+            let response = life.process.client.time_to_live(lease, true).await;
+            let left = response.map(|response| {
+                let keys = response.keys.into_iter();
                 let keys = keys.map(|key| String::from_utf8_lossy(&key).into_owned());
                 let of_session = ["baton.recipes/sessions/", "baton.recipes/lanes/"];
                 keys.filter(|key| !of_session.iter().any(|own| key.starts_with(own)))

@@ -10,7 +10,7 @@ use rand::Rng;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::rpc::{NoAnswer, method};
+use super::rpc::{NoResponse, method};
 use super::{Actor, Incarnation, RETRY_DELAY, STUCK_AFTER};
 use crate::history::{Delivery, JobEvent, RecipeEvent, Report};
 
@@ -347,8 +347,8 @@ impl Actor {
         let done = self.ask(life, QUEUE, request, method!(acknowledge_jobs));
         match done.await {
             Ok(_) => {}
-            Err(NoAnswer::Unknown) => return None,
-            Err(NoAnswer::Refused) => {
+            Err(NoResponse::Unknown) => return None,
+            Err(NoResponse::Refused) => {
                 for job in jobs {
                     self.report(life, job, Report::Fail).await?;
                 }

@@ -11,7 +11,7 @@ use futures_util::stream::{BoxStream, StreamExt};
 use tokio::time::timeout;
 
 use super::following::{GROUP, SERVICE};
-use super::rpc::{NoAnswer, method};
+use super::rpc::{NoResponse, method};
 use super::{Actor, CLEANUP_TIMEOUT, HoldRecord, Incarnation};
 use crate::history::RecipeEvent;
 
@@ -112,7 +112,7 @@ impl Actor {
         &mut self,
         life: &Incarnation,
         directory: &'static str,
-    ) -> Result<BoxStream<'static, Found>, NoAnswer> {
+    ) -> Result<BoxStream<'static, Found>, NoResponse> {
         let name = directory.to_owned();
         if directory == GROUP {
             let request = ListGroupRequest { group: name };

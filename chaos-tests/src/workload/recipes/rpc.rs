@@ -37,7 +37,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a call has no response.
 #[derive(Debug)]
-pub enum NoAnswer {
+pub enum NoResponse {
     /// The call was rejected and had no effect.
     Refused,
     /// The call may have taken effect.
@@ -62,14 +62,14 @@ impl Call {
 }
 
 /// The response stream of a hold.
-struct Answers {
+struct Responses {
     stream: Streaming<HoldResponse>,
     sent: Instant,
     /// Deadline until which the hold, or the position in the wait queue, is guaranteed.
     safe: Instant,
 }
 
-impl Answers {
+impl Responses {
     async fn of(
         mut baton: Baton,
         request: HoldRequest,
@@ -87,29 +87,29 @@ impl Answers {
 
     /// Returns the next response. The hold is lost if none arrives before the deadline.
     async fn next(&mut self) -> Result<HoldResponse, Status> {
-        let answer = timeout_at(self.safe, self.stream.message()).await;
-        let answer = answer.map_err(|_| Status::unavailable(NO_RESPONSE))??;
-        let answer = answer.ok_or_else(|| Status::unavailable("the call ended"))?;
-        if let Some(Event::Lost(lost)) = answer.event {
+        let response = timeout_at(self.safe, self.stream.message()).await;
+        let response = response.map_err(|_| Status::unavailable(NO_RESPONSE))??;
+        let response = response.ok_or_else(|| Status::unavailable("the call ended"))?;
+        if let Some(Event::Lost(lost)) = response.event {
             return Err(Status::aborted(lost.reason));
         }
-        let safe_for = Duration::from_millis(answer.safe_ms.into());
+        let safe_for = Duration::from_millis(response.safe_ms.into());
         // The response may have been delayed.
-        let at_most = self.sent + Duration::from_millis(answer.safe_until_ms);
+        let at_most = self.sent + Duration::from_millis(response.safe_until_ms);
         self.safe = at_most.min(Instant::now() + safe_for);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Waits for the grant.
     async fn held(mut self) -> Result<Call, Status> {
         loop {
-            let answer = self.next().await?;
-            if let Some(Event::Held(held)) = answer.event {
+            let response = self.next().await?;
+            if let Some(Event::Held(held)) = response.event {
                 let (told, safe) = watch::channel(self.safe);
                 tokio::spawn(self.follow(told));
                 return Ok(Call {
                     held,
-                    session: answer.session,
+                    session: response.session,
                     safe,
                 });
             }
@@ -122,8 +122,8 @@ impl Answers {
             tokio::select! {
                 biased;
                 () = told.closed() => return,
-                answer = self.next() => {
-                    let is_lost = answer.is_err();
+                response = self.next() => {
+                    let is_lost = response.is_err();
                     told.send_replace(if is_lost { self.sent } else { self.safe });
                     if is_lost {
                         return;
@@ -146,8 +146,8 @@ impl Actor {
         request.ttl_ms = self.rng.random_range(TTL_MS);
         let member = self.context.any_member(&mut self.rng);
         let baton = life.process.baton(member);
-        let answers = Answers::of(baton, request, self.context.call_timeout);
-        let held = async { answers.await?.held().await };
+        let responses = Responses::of(baton, request, self.context.call_timeout);
+        let held = async { responses.await?.held().await };
         match self.wait(name, held).await {
             Ok(call) => call,
             Err(status) => {
@@ -165,7 +165,7 @@ impl Actor {
         name: &str,
         request: Q,
         call: impl Fn(Baton, Request<Q>) -> F,
-    ) -> Result<A, NoAnswer>
+    ) -> Result<A, NoResponse>
     where
         F: Future<Output = Result<Response<A>, Status>> + Send,
     {
@@ -181,15 +181,15 @@ impl Actor {
                 request.metadata_mut().insert("baton-request-id", id);
             }
             let member = self.context.any_member(&mut self.rng);
-            let answer = call(life.process.baton(member), request);
-            match timeout(ATTEMPT_TIMEOUT, answer).await {
-                Ok(Ok(answer)) if is_heard => return Ok(answer.into_inner()),
+            let response = call(life.process.baton(member), request);
+            match timeout(ATTEMPT_TIMEOUT, response).await {
+                Ok(Ok(response)) if is_heard => return Ok(response.into_inner()),
                 Ok(Err(status)) if is_refusal(&status) => {
                     self.refused(name, asked, &status);
                     // A rejection, for example by a learner, says nothing about earlier attempts.
                     return Err(match attempt {
-                        0 => NoAnswer::Refused,
-                        _ => NoAnswer::Unknown,
+                        0 => NoResponse::Refused,
+                        _ => NoResponse::Unknown,
                     });
                 }
                 Ok(Ok(_)) => is_heard = true,
@@ -199,7 +199,7 @@ impl Actor {
                 id = self.unique();
             }
         }
-        Err(NoAnswer::Unknown)
+        Err(NoResponse::Unknown)
     }
 
     /// Records a rejection that no fault explains.

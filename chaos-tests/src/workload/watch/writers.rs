@@ -70,7 +70,7 @@ pub async fn run(mut context: Context, writer: u32, newest: LatestRevision) {
             draw(&mut rng, &mut values)
         };
         match client.call(request).await {
-            Outcome::Ok(answer) => newest.raise(answer.header().revision),
+            Outcome::Ok(response) => newest.raise(response.header().revision),
             Outcome::Failed(_) | Outcome::Unknown(_) => {
                 client.move_to(context.any_member(&mut rng));
             }

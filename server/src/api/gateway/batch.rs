@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::validation::{Validation, Warnings};
 use super::{Gateway, json};
-use crate::api::http::{Answer, CallError, RequestBody, answer};
+use crate::api::http::{CallError, HttpResponse, RequestBody, build_response};
 use crate::rpc::metadata::REQUEST_ID;
 use crate::telemetry::audit::Origin;
 
@@ -47,7 +47,7 @@ pub(super) async fn serve(
     method: &MethodDescriptor,
     request: &request::Parts,
     body: RequestBody,
-) -> Result<Answer, CallError> {
+) -> Result<HttpResponse, CallError> {
     let metadata = super::metadata(&request.headers)?;
     if metadata.contains_key(REQUEST_ID) {
         let why = "a batch must not have a request ID header: set `request_id` in each call";
@@ -72,7 +72,7 @@ pub(super) async fn serve(
     });
     let results = join_all(calls).await.join(&b',');
     let text = [&b"{\"results\":["[..], &results, b"]}"].concat();
-    Ok(answer(StatusCode::OK, "application/json", text))
+    Ok(build_response(StatusCode::OK, "application/json", text))
 }
 
 fn parse(text: &[u8]) -> Result<Vec<Call<'_>>, Status> {

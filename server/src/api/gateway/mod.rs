@@ -34,7 +34,7 @@ use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use super::grpc::descriptor_at;
-use super::http::{Answer, CallError, MountedHandler, RequestBody, disable_proxy_buffering};
+use super::http::{CallError, HttpResponse, MountedHandler, RequestBody, disable_proxy_buffering};
 use crate::base::ack_timeout::AckTimeout;
 use crate::core::overload::Reservation;
 use crate::rpc::metadata::parse_timeout;
@@ -95,7 +95,7 @@ impl Gateway {
             let gateway = Arc::clone(&gateway);
             Box::pin(async move {
                 if !socket::is_upgrade(request.headers()) {
-                    return gateway.answer(request).await;
+                    return gateway.handle(request).await;
                 }
                 let opened = socket::open(gateway, request);
                 opened.unwrap_or_else(|refusal| CallError::from(refusal).into_response(false))
@@ -103,7 +103,7 @@ impl Gateway {
         })
     }
 
-    async fn answer(&self, request: Request<RequestBody>) -> Answer {
+    async fn handle(&self, request: Request<RequestBody>) -> HttpResponse {
         let (request, body) = request.into_parts();
         let batched = self.batched_method(request.uri.path());
         let method = match batched.map_or_else(|| self.method(request.uri.path()), Ok) {
@@ -122,13 +122,13 @@ impl Gateway {
         }
         let is_stream = method.is_server_streaming();
         let mut warnings = Warnings::default();
-        let mut answer = match self.answers(method, request, body, &mut warnings).await {
-            Ok(answers) if is_stream => answers.into_lines(),
-            Ok(answers) => answers.into_unary(),
+        let mut response = match self.call_method(method, request, body, &mut warnings).await {
+            Ok(responses) if is_stream => responses.into_lines(),
+            Ok(responses) => responses.into_unary(),
             Err(refusal) => refusal.into_response(is_stream),
         };
-        warnings.add_to(answer.headers_mut());
-        answer
+        warnings.add_to(response.headers_mut());
+        response
     }
 
     fn method(&self, path: &str) -> Result<&MethodDescriptor, Status> {
@@ -147,7 +147,7 @@ impl Gateway {
         row.is_batchable.then_some(method)
     }
 
-    async fn answers(
+    async fn call_method(
         &self,
         method: &MethodDescriptor,
         request: http::request::Parts,
@@ -214,7 +214,7 @@ impl Gateway {
 
 impl Responses {
     /// Builds the HTTP response of a unary call.
-    fn into_unary(self) -> Answer {
+    fn into_unary(self) -> HttpResponse {
         let Self {
             metadata,
             reservation,
@@ -231,59 +231,62 @@ impl Responses {
             drop(permit);
             text
         });
-        let mut answer = answer(metadata, body);
-        answer.headers_mut().insert(CONTENT_LENGTH, length.into());
+        let mut response = build_response(metadata, body);
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
         if let Some(reservation) = reservation {
-            answer.extensions_mut().insert(reservation);
+            response.extensions_mut().insert(reservation);
         }
-        answer
+        response
     }
 
     /// Streams the responses as newline-delimited JSON.
-    fn into_lines(mut self) -> Answer {
+    fn into_lines(mut self) -> HttpResponse {
         let metadata = std::mem::take(&mut self.metadata);
         let ack_timeout = self.ack_timeout;
-        let lines = self.into_results().map(|answer| {
-            let text = text(answer, true);
+        let lines = self.into_results().map(|response| {
+            let text = text(response, true);
             [&text, &b"\n"[..]].concat().into()
         });
-        let mut answer = answer(metadata, lines);
-        disable_proxy_buffering(&mut answer);
+        let mut response = build_response(metadata, lines);
+        disable_proxy_buffering(&mut response);
         if let Some(max) = ack_timeout {
-            answer.extensions_mut().insert(max);
+            response.extensions_mut().insert(max);
         }
-        answer
+        response
     }
 
     fn into_results(self) -> impl Stream<Item = Result<Bytes, Status>> {
         let permit = self.permit;
-        let answers = stream::iter(self.first.map(Ok)).chain(self.rest);
-        answers.inspect(move |_| {
+        let responses = stream::iter(self.first.map(Ok)).chain(self.rest);
+        responses.inspect(move |_| {
             let _taken = &permit;
         })
     }
 }
 
 /// Formats a response or an error. In a stream, responses are wrapped in `result` to distinguish them from the final error.
-fn text(answer: Result<Bytes, Status>, is_in_stream: bool) -> Bytes {
-    match answer {
+fn text(response: Result<Bytes, Status>, is_in_stream: bool) -> Bytes {
+    match response {
         Ok(text) if is_in_stream => [&b"{\"result\":"[..], &text, b"}"].concat().into(),
         Ok(text) => text,
         Err(status) => CallError::from(status).text(is_in_stream).into(),
     }
 }
 
-fn answer(metadata: HeaderMap, body: impl Stream<Item = Bytes> + Send + 'static) -> Answer {
+fn build_response(
+    metadata: HeaderMap,
+    body: impl Stream<Item = Bytes> + Send + 'static,
+) -> HttpResponse {
     let body = body.map(|text| Ok(Frame::data(text)));
-    let mut answer = Response::new(StreamBody::new(body).boxed_unsync());
-    let headers = answer.headers_mut();
+    let mut response = Response::new(StreamBody::new(body).boxed_unsync());
+    let headers = response.headers_mut();
     for (name, value) in &metadata {
         if let Ok(name) = HeaderName::try_from(format!("{METADATA}{name}")) {
             headers.append(name, value.clone());
         }
     }
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    answer
+    response
 }
 
 /// Builds a call's gRPC metadata from the `authorization`, `grpc-timeout` and `grpc-metadata-*` headers.

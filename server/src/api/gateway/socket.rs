@@ -24,7 +24,7 @@ use tonic::Status;
 
 use super::validation::{Validation, Warnings};
 use super::{Gateway, requests};
-use crate::api::http::{Answer, RequestBody, UpgradeGuard};
+use crate::api::http::{HttpResponse, RequestBody, UpgradeGuard};
 use crate::base::ack_timeout::AckTimeout;
 use crate::telemetry::audit::Origin;
 
@@ -47,7 +47,7 @@ pub(super) fn is_upgrade(headers: &HeaderMap) -> bool {
 pub(super) fn open(
     gateway: Arc<Gateway>,
     mut request: Request<RequestBody>,
-) -> Result<Answer, Status> {
+) -> Result<HttpResponse, Status> {
     let upgraded = hyper::upgrade::on(&mut request);
     let held = request.extensions_mut().remove::<UpgradeGuard>();
     let method = gateway.method(request.uri().path())?.clone();
@@ -64,10 +64,10 @@ pub(super) fn open(
         )
     })?;
     let mut metadata = super::metadata(headers)?;
-    let mut answer = Answer::default();
-    *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    answer.extensions_mut().insert(ACK_TIMEOUT);
-    let accepted = answer.headers_mut();
+    let mut response = HttpResponse::default();
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    response.extensions_mut().insert(ACK_TIMEOUT);
+    let accepted = response.headers_mut();
     accepted.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     accepted.insert(UPGRADE, HeaderValue::from_static("websocket"));
     if let Ok(accept) = derive_accept_key(key.as_bytes()).try_into() {
@@ -83,7 +83,7 @@ pub(super) fn open(
         }
         drop(held);
     });
-    Ok(answer)
+    Ok(response)
 }
 
 /// Extracts the token from `Sec-WebSocket-Protocol: Bearer, TOKEN`.
@@ -112,7 +112,7 @@ async fn relay(
         .max_frame_size(Some(gateway.json_bytes_max));
     let socket =
         WebSocketStream::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config));
-    let (mut answered, mut heard) = socket.await.split();
+    let (mut sink, mut heard) = socket.await.split();
     let (sender, texts) = mpsc::channel(1);
     let listening = async {
         while let Some(Ok(message)) = heard.next().await {
@@ -132,28 +132,28 @@ async fn relay(
     } else {
         1
     });
-    let answering = async {
+    let responding = async {
         let is_stream = method.is_server_streaming();
-        let mut answers = match gateway.call(method, origin, metadata, messages).await {
-            Ok(answers) => answers.into_results().boxed(),
+        let mut responses = match gateway.call(method, origin, metadata, messages).await {
+            Ok(responses) => responses.into_results().boxed(),
             Err(status) => stream::iter([Err(status)]).boxed(),
         };
-        while let Some(answer) = answers.next().await {
+        while let Some(response) = responses.next().await {
             let warnings = std::mem::take(&mut *warnings.lock());
-            let text = warnings.add_to_object(super::text(answer, is_stream));
+            let text = warnings.add_to_object(super::text(response, is_stream));
             let Ok(text) = Utf8Bytes::try_from(text) else {
                 return;
             };
-            if answered.send(Message::Text(text)).await.is_err() {
+            if sink.send(Message::Text(text)).await.is_err() {
                 return;
             }
         }
-        let _ = answered.close().await;
+        let _ = sink.close().await;
     };
     let mut listening = pin!(listening);
     tokio::select! {
         () = &mut listening => return,
-        () = answering => {}
+        () = responding => {}
     }
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, listening).await;
 }

@@ -8,7 +8,7 @@ use http::header::{
 use http::{StatusCode, request};
 use tonic::Code;
 
-use super::{Answer, CallError, Encrypted, error, is_rpc_path};
+use super::{CallError, Encrypted, HttpResponse, error, is_rpc_path};
 
 /// Allowlists of origins and hosts. A list that is empty or contains `*` allows everything.
 pub(super) struct Access {
@@ -40,7 +40,7 @@ impl Access {
     ///
     /// This prevents DNS rebinding, in which a web page points its own domain at a local address; the `Host` header reveals that
     /// domain. TLS requests are exempt, because the server certificate gives the same protection.
-    pub(super) fn refusal(&self, request: &request::Parts) -> Option<Answer> {
+    pub(super) fn refusal(&self, request: &request::Parts) -> Option<HttpResponse> {
         if self.hosts.all() || request.extensions.get::<Encrypted>().is_some() {
             return None;
         }
@@ -74,7 +74,7 @@ impl Access {
 }
 
 /// Builds the response to a request that an allowlist rejects: JSON for an RPC, and text otherwise.
-pub(super) fn deny(request: &request::Parts, status: StatusCode, message: String) -> Answer {
+pub(super) fn deny(request: &request::Parts, status: StatusCode, message: String) -> HttpResponse {
     if !is_rpc_path(request.uri.path()) {
         return error(status, message);
     }
@@ -98,8 +98,8 @@ pub(super) fn is_own(request: &request::Parts) -> bool {
 }
 
 /// Adds the CORS headers that allow `origin` to read the response.
-pub(super) fn allow(origin: HeaderValue, answer: &mut Answer) {
-    let headers = answer.headers_mut();
+pub(super) fn allow(origin: HeaderValue, response: &mut HttpResponse) {
+    let headers = response.headers_mut();
     headers.insert(
         ACCESS_CONTROL_ALLOW_METHODS,
         HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE"),

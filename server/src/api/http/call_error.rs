@@ -7,7 +7,7 @@ use http_body_util::{BodyExt, Full};
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use super::{Answer, BodyError};
+use super::{BodyError, HttpResponse};
 use crate::rpc::reason::reason_of;
 
 /// The error with which a gateway call fails.
@@ -87,11 +87,11 @@ impl CallError {
     }
 
     /// Builds the HTTP response for a call that failed before its first message.
-    pub(crate) fn into_response(self, is_of_stream: bool) -> Answer {
+    pub(crate) fn into_response(self, is_of_stream: bool) -> HttpResponse {
         let text = self.text(is_of_stream) + if is_of_stream { "\n" } else { "" };
-        let mut answer = Answer::new(Full::from(text).boxed_unsync());
-        *answer.status_mut() = self.status;
-        let headers = answer.headers_mut();
+        let mut response = HttpResponse::new(Full::from(text).boxed_unsync());
+        *response.status_mut() = self.status;
+        let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         match self.status {
             StatusCode::UNAUTHORIZED => {
@@ -108,7 +108,7 @@ impl CallError {
             }
             _ => {}
         }
-        answer
+        response
     }
 }
 
@@ -167,8 +167,9 @@ mod tests {
 
     #[test]
     fn a_shed_request_is_told_to_retry_later() {
-        let answer = CallError::from(Status::from(RpcError::TooManyRequests)).into_response(false);
-        assert_eq!(answer.status(), StatusCode::TOO_MANY_REQUESTS);
-        assert_eq!(answer.headers()[RETRY_AFTER], "1");
+        let response =
+            CallError::from(Status::from(RpcError::TooManyRequests)).into_response(false);
+        assert_eq!(response.status(), StatusCode::TOO_MANY_REQUESTS);
+        assert_eq!(response.headers()[RETRY_AFTER], "1");
     }
 }

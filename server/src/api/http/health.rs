@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::{StatusCode, request};
 
-use super::{Answer, Probe, error, query, set_nosniff, text};
+use super::{HttpResponse, Probe, error, query, set_nosniff, text};
 
 /// Matches etcd's default request timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(7);
@@ -68,8 +68,8 @@ async fn linearizable_read(probe: &Probe) -> Result<(), String> {
 }
 
 /// Serves `/health`.
-pub(super) async fn health(probe: &Probe, request: &request::Parts) -> Answer {
-    let answer = match unhealthy(probe, request).await {
+pub(super) async fn health(probe: &Probe, request: &request::Parts) -> HttpResponse {
+    let response = match unhealthy(probe, request).await {
         None => text(StatusCode::OK, r#"{"health":"true","reason":""}"#),
         Some(reason) => {
             tracing::warn!(reason, "/health error");
@@ -82,8 +82,8 @@ pub(super) async fn health(probe: &Probe, request: &request::Parts) -> Answer {
             )
         }
     };
-    count(&answer);
-    answer
+    count(&response);
+    response
 }
 
 /// Returns the first reason why the member is unhealthy, if any.
@@ -109,7 +109,11 @@ async fn unhealthy(probe: &Probe, request: &request::Parts) -> Option<String> {
 }
 
 /// Serves `/livez`, `/readyz` and their per-check subpaths.
-pub(super) async fn checks(probe: &Probe, checks: &[Check], request: &request::Parts) -> Answer {
+pub(super) async fn checks(
+    probe: &Probe,
+    checks: &[Check],
+    request: &request::Parts,
+) -> HttpResponse {
     let is_verbose = query(request, "verbose").next().is_some();
     let mut lines = String::new();
     let mut has_failed = false;
@@ -159,8 +163,8 @@ fn kind(request: &request::Parts) -> &'static str {
     }
 }
 
-fn count(answer: &Answer) {
-    let name = if answer.status() == StatusCode::OK {
+fn count(response: &HttpResponse) {
+    let name = if response.status() == StatusCode::OK {
         "etcd_server_health_success"
     } else {
         "etcd_server_health_failures"

@@ -32,15 +32,15 @@ pub use routes::{MOUNTS, RPC_MOUNTS, is_rpc_path, page_paths};
 ///
 /// A stream may last as long as the connection, and is dropped when the client closes it. Over HTTP/1.1 a dead client is detected
 /// only by a write, so a stream should not stay idle for long.
-pub type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
+pub type HttpResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
 /// Handles a listener's plain HTTP requests. The future is dropped if the client disconnects before the response.
 pub type Handler =
-    Arc<dyn Fn(Paths, Request<RequestBody>) -> BoxFuture<'static, Answer> + Send + Sync>;
+    Arc<dyn Fn(Paths, Request<RequestBody>) -> BoxFuture<'static, HttpResponse> + Send + Sync>;
 
 /// Handles client requests under a mounted path prefix.
 pub type MountedHandler =
-    Arc<dyn Fn(Request<RequestBody>) -> BoxFuture<'static, Answer> + Send + Sync>;
+    Arc<dyn Fn(Request<RequestBody>) -> BoxFuture<'static, HttpResponse> + Send + Sync>;
 
 /// Callbacks through which the endpoints query the member.
 pub struct Probe {
@@ -55,7 +55,8 @@ pub struct Probe {
     /// Returns the cluster's members.
     pub members: Box<dyn Fn() -> Vec<Member> + Send + Sync>,
     /// Returns an error response unless the caller has root permissions.
-    pub refusal: Box<dyn Fn(request::Parts) -> BoxFuture<'static, Option<Answer>> + Send + Sync>,
+    pub refusal:
+        Box<dyn Fn(request::Parts) -> BoxFuture<'static, Option<HttpResponse>> + Send + Sync>,
     /// Returns the state hashes after recent entries, starting at the given index.
     pub state_hashes: Box<dyn Fn(u64) -> Vec<StateHash> + Send + Sync>,
 }
@@ -120,16 +121,16 @@ impl Http {
         Arc::new(move |paths, request| {
             let http = Arc::clone(&http);
             let is_rpc = is_rpc_path(request.uri().path());
-            let answer = async move { http.answer(paths, request).await };
+            let response = async move { http.handle(paths, request).await };
             // Pages read the state, so they must not block this thread while a heavy entry holds its lock.
             match is_rpc {
-                true => Box::pin(answer),
-                false => Box::pin(crate::base::core_thread::pausable(answer)),
+                true => Box::pin(response),
+                false => Box::pin(crate::base::core_thread::pausable(response)),
             }
         })
     }
 
-    async fn answer(&self, paths: Paths, request: Request<RequestBody>) -> Answer {
+    async fn handle(&self, paths: Paths, request: Request<RequestBody>) -> HttpResponse {
         let (request, body) = request.into_parts();
         if paths != Paths::Client {
             return self.route(paths, &request).await;
@@ -147,18 +148,18 @@ impl Http {
         let path = request.uri.path();
         let mut mounts = self.mounts.iter();
         let mounts = mounts.find(|(prefix, _)| path.starts_with(prefix));
-        let mut answer = match mounts {
+        let mut response = match mounts {
             _ if request.method == Method::OPTIONS => text(StatusCode::OK, ""),
             Some((_, pages)) => pages(Request::from_parts(request, body)).await,
             None => self.route(paths, &request).await,
         };
         if let Some(origin) = origin {
-            access::allow(origin, &mut answer);
+            access::allow(origin, &mut response);
         }
-        answer
+        response
     }
 
-    async fn route(&self, paths: Paths, request: &request::Parts) -> Answer {
+    async fn route(&self, paths: Paths, request: &request::Parts) -> HttpResponse {
         let probe = &self.probe;
         if paths == Paths::Client
             && request.uri.path().starts_with("/debug/")
@@ -189,18 +190,18 @@ impl Http {
         }
     }
 
-    async fn metrics(&self) -> Answer {
+    async fn metrics(&self) -> HttpResponse {
         let recipes = (self.probe.recipe_metrics)().await;
         let facts = (self.probe.facts)();
-        let mut answer = text(StatusCode::OK, self.metrics.render(&facts) + &recipes);
-        answer.headers_mut().insert(
+        let mut response = text(StatusCode::OK, self.metrics.render(&facts) + &recipes);
+        response.headers_mut().insert(
             CONTENT_TYPE,
             HeaderValue::from_static(metrics::CONTENT_TYPE),
         );
-        answer
+        response
     }
 
-    fn version(&self) -> Answer {
+    fn version(&self) -> HttpResponse {
         let facts = (self.probe.facts)();
         let (cluster, storage) = match facts.cluster_version {
             Some(version) => (format!("{version}.0"), format!("{version}.0")),
@@ -213,7 +214,7 @@ impl Http {
         ))
     }
 
-    fn members(&self) -> Answer {
+    fn members(&self) -> HttpResponse {
         let members = (self.probe.members)();
         let members: Vec<_> = members
             .iter()
@@ -230,7 +231,7 @@ impl Http {
     }
 
     /// Serves the retained state hashes, starting at the index in the optional `from` parameter. Unknown hashes are omitted.
-    fn state_hashes(&self, request: &request::Parts) -> Answer {
+    fn state_hashes(&self, request: &request::Parts) -> HttpResponse {
         let from = match query(request, "from").next().map(str::parse) {
             None => 0,
             Some(Ok(from)) => from,
@@ -257,7 +258,7 @@ impl Http {
     }
 
     /// Serves `/debug/vars` in the style of Go's expvar, without the Go runtime's variables.
-    fn vars(&self) -> Answer {
+    fn vars(&self) -> HttpResponse {
         let facts = (self.probe.facts)();
         let state = match facts.leader {
             leader if leader != 0 && leader == facts.member_id => "StateLeader",
@@ -273,7 +274,7 @@ impl Http {
 
 /// Lists the failpoints. A PUT first arms those in its `arm` parameter.
 #[cfg(feature = "chaos")]
-fn chaos_points(request: &request::Parts) -> Answer {
+fn chaos_points(request: &request::Parts) -> HttpResponse {
     if request.method == Method::PUT {
         let armed = crate::base::chaos::arm(query(request, "arm").next().unwrap_or_default());
         if let Err(what) = armed {
@@ -283,11 +284,14 @@ fn chaos_points(request: &request::Parts) -> Answer {
     json(crate::base::chaos::points().to_string() + "\n")
 }
 
-/// Runs `answer` for a GET, and rejects other methods.
-async fn get(request: &request::Parts, answer: impl Future<Output = Answer>) -> Answer {
+/// Runs `pending` for a GET, and rejects other methods.
+async fn get(
+    request: &request::Parts,
+    pending: impl Future<Output = HttpResponse>,
+) -> HttpResponse {
     match method_not_allowed(request, "GET") {
         Some(refusal) => refusal,
-        None => answer.await,
+        None => pending.await,
     }
 }
 
@@ -295,7 +299,7 @@ async fn get(request: &request::Parts, answer: impl Future<Output = Answer>) -> 
 pub(crate) fn method_not_allowed(
     request: &request::Parts,
     allowed: &'static str,
-) -> Option<Answer> {
+) -> Option<HttpResponse> {
     if allowed.split(',').any(|method| request.method == method) {
         return None;
     }
@@ -306,48 +310,48 @@ pub(crate) fn method_not_allowed(
 }
 
 /// Builds a response with a complete body.
-pub(crate) fn answer(
+pub(crate) fn build_response(
     status: StatusCode,
     content_type: &'static str,
     body: impl Into<Bytes>,
-) -> Answer {
-    let mut answer = Response::new(Full::new(body.into()).boxed_unsync());
-    *answer.status_mut() = status;
-    answer
+) -> HttpResponse {
+    let mut response = Response::new(Full::new(body.into()).boxed_unsync());
+    *response.status_mut() = status;
+    response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    answer
+    response
 }
 
 /// Marks a response as a stream, which nginx would otherwise hold back until its buffer is full.
-pub(crate) fn disable_proxy_buffering(answer: &mut Answer) {
-    let headers = answer.headers_mut();
+pub(crate) fn disable_proxy_buffering(response: &mut HttpResponse) {
+    let headers = response.headers_mut();
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
 }
 
-fn text(status: StatusCode, body: impl Into<Bytes>) -> Answer {
-    answer(status, "text/plain; charset=utf-8", body)
+fn text(status: StatusCode, body: impl Into<Bytes>) -> HttpResponse {
+    build_response(status, "text/plain; charset=utf-8", body)
 }
 
-fn json(body: String) -> Answer {
-    answer(StatusCode::OK, "application/json", body)
+fn json(body: String) -> HttpResponse {
+    build_response(StatusCode::OK, "application/json", body)
 }
 
 /// Returns the same 404 response as Go's HTTP server.
-pub(crate) fn not_found() -> Answer {
+pub(crate) fn not_found() -> HttpResponse {
     error(StatusCode::NOT_FOUND, "404 page not found")
 }
 
 /// Builds an error response like Go's `http.Error`: one line of text, with `nosniff`.
-pub(crate) fn error(status: StatusCode, line: impl std::fmt::Display) -> Answer {
+pub(crate) fn error(status: StatusCode, line: impl std::fmt::Display) -> HttpResponse {
     set_nosniff(text(status, format!("{line}\n")))
 }
 
-fn set_nosniff(mut answer: Answer) -> Answer {
-    answer
+fn set_nosniff(mut response: HttpResponse) -> HttpResponse {
+    response
         .headers_mut()
         .insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    answer
+    response
 }
 
 /// Returns the values of a query parameter in order.

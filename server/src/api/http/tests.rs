@@ -80,8 +80,8 @@ impl FakeMember {
         let (_, metrics) = Metrics::local();
         let http = Http::new(probe, metrics, self.cors.clone(), self.hosts.clone());
         let request = request.body(RequestBody::default()).unwrap();
-        let answer = http.answer(paths, request).await;
-        let (parts, body) = answer.into_parts();
+        let response = http.handle(paths, request).await;
+        let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         (parts, String::from_utf8(body.to_vec()).unwrap())
     }

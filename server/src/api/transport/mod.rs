@@ -511,7 +511,7 @@ fn respond(
 }
 
 /// Handles a gRPC call that bypasses the listeners: one from an in-memory connection or from within this process.
-pub async fn answer_grpc<B>(
+pub async fn handle_grpc<B>(
     routes: AuthInterceptor,
     calls: &Calls,
     slow_call: Option<Duration>,

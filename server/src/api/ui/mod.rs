@@ -17,7 +17,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::http::{Answer, MountedHandler, RequestBody};
+use super::http::{HttpResponse, MountedHandler, RequestBody};
 
 /// Path prefix of the web UI.
 pub const PREFIX: &str = "/ui";
@@ -95,12 +95,12 @@ fn compress(text: &str) -> Bytes {
 /// Returns the UI's handler, to be mounted on the HTTP router.
 pub fn into_handler(members: Members) -> MountedHandler {
     Arc::new(move |request| {
-        let answer = answer(&request, &members);
-        Box::pin(async move { answer })
+        let response = respond(&request, &members);
+        Box::pin(async move { response })
     })
 }
 
-fn answer(request: &Request<RequestBody>, members: &Members) -> Answer {
+fn respond(request: &Request<RequestBody>, members: &Members) -> HttpResponse {
     let path = request.uri().path();
     let name = match path.strip_prefix(PREFIX) {
         Some("") => return redirect(),
@@ -117,11 +117,11 @@ fn answer(request: &Request<RequestBody>, members: &Members) -> Answer {
         refusal.headers_mut().insert(ALLOW, allowed);
         return refusal;
     }
-    file.answer(request.headers(), &policy(&members()))
+    file.respond(request.headers(), &policy(&members()))
 }
 
 impl File {
-    fn answer(&self, asked: &HeaderMap, policy: &str) -> Answer {
+    fn respond(&self, asked: &HeaderMap, policy: &str) -> HttpResponse {
         // Browsers cache the CSP with the file, so the ETag must cover both.
         let tag = xxh3_64(self.text.as_bytes()) ^ xxh3_64(policy.as_bytes());
         let tag = format!("\"{tag:016x}\"");
@@ -130,19 +130,19 @@ impl File {
             let mut values = values.filter_map(|value| value.to_str().ok());
             values.any(|value| value.contains(name))
         };
-        let mut answer = if names(IF_NONE_MATCH, &tag) {
-            let mut answer = Answer::default();
-            *answer.status_mut() = StatusCode::NOT_MODIFIED;
-            answer
+        let mut response = if names(IF_NONE_MATCH, &tag) {
+            let mut response = HttpResponse::default();
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
+            response
         } else if names(ACCEPT_ENCODING, "gzip") {
-            let mut answer = full_response(self.compressed.clone());
+            let mut response = full_response(self.compressed.clone());
             let gzip = HeaderValue::from_static("gzip");
-            answer.headers_mut().insert(CONTENT_ENCODING, gzip);
-            answer
+            response.headers_mut().insert(CONTENT_ENCODING, gzip);
+            response
         } else {
             full_response(self.text)
         };
-        let headers = answer.headers_mut();
+        let headers = response.headers_mut();
         for (name, value) in [
             (CONTENT_TYPE, content_type(self.name)),
             // Always revalidate: the UI must match the server, which may have been upgraded.
@@ -158,7 +158,7 @@ impl File {
                 headers.insert(name, value);
             }
         }
-        answer
+        response
     }
 }
 
@@ -195,20 +195,20 @@ fn content_type(name: &str) -> &'static str {
     }
 }
 
-fn full_response(text: impl Into<Bytes>) -> Answer {
-    Answer::new(Full::new(text.into()).boxed_unsync())
+fn full_response(text: impl Into<Bytes>) -> HttpResponse {
+    HttpResponse::new(Full::new(text.into()).boxed_unsync())
 }
 
-fn plain(status: StatusCode, text: &'static str) -> Answer {
-    crate::api::http::answer(status, "text/plain; charset=utf-8", text)
+fn plain(status: StatusCode, text: &'static str) -> HttpResponse {
+    crate::api::http::build_response(status, "text/plain; charset=utf-8", text)
 }
 
-fn redirect() -> Answer {
-    let mut answer = plain(StatusCode::PERMANENT_REDIRECT, "");
+fn redirect() -> HttpResponse {
+    let mut response = plain(StatusCode::PERMANENT_REDIRECT, "");
     // Relative, because a reverse proxy may serve the member under a path prefix.
     let page = HeaderValue::from_static("ui/");
-    answer.headers_mut().insert(LOCATION, page);
-    answer
+    response.headers_mut().insert(LOCATION, page);
+    response
 }
 
 #[cfg(test)]

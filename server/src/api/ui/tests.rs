@@ -19,7 +19,7 @@ async fn get(path: &str, headers: &[(HeaderName, &str)]) -> (StatusCode, HeaderM
         }]
     };
     let request = request.body(RequestBody::default()).unwrap();
-    let (head, body) = answer(&request, &(Box::new(members) as Members)).into_parts();
+    let (head, body) = respond(&request, &(Box::new(members) as Members)).into_parts();
     let body = body.collect().await.unwrap().to_bytes().to_vec();
     (head.status, head.headers, body)
 }

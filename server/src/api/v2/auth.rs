@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::members::{HttpError, JSON, line, refuse, unauthorized};
 use super::v3_auth::credentials;
 use super::{V2, error, now};
-use crate::api::http::{Answer, BodyError, answer, method_not_allowed};
+use crate::api::http::{BodyError, HttpResponse, build_response, method_not_allowed};
 use crate::auth::PasswordError;
 
 /// Name of the superuser and its role.
@@ -158,7 +158,7 @@ impl V2 {
         request: &head::Parts,
         body: Result<Bytes, BodyError>,
         path: &[u8],
-    ) -> Answer {
+    ) -> HttpResponse {
         let path = String::from_utf8_lossy(path);
         let parts: Vec<_> = path.split('/').skip(1).collect();
         let (kind, name) = match parts[..] {
@@ -180,13 +180,13 @@ impl V2 {
         if (kind, &request.method) == ("enable", &Method::GET) {
             let is_enabled = self.auth.is_enabled() || self.has_v2_users();
             let text = format!("{{\"enabled\":{is_enabled}}}\n");
-            return self.with_cluster_id(answer(StatusCode::OK, JSON, text));
+            return self.with_cluster_id(build_response(StatusCode::OK, JSON, text));
         }
         let caller = match self.root(request).await {
             Ok(caller) => caller,
             Err(refusal) => return refusal.into_response(),
         };
-        let answered = match (kind, name, &request.method) {
+        let result = match (kind, name, &request.method) {
             ("enable", ..) => self.enable(&caller, request.method == Method::PUT).await,
             ("users", None, _) => Ok(self.all_users()),
             ("users", Some(name), &Method::GET) => self.show_user(name),
@@ -200,7 +200,7 @@ impl V2 {
             (_, Some(name), &Method::PUT) => self.put_role(&caller, name, body).await,
             (_, Some(name), _) => self.delete_role(&caller, name).await,
         };
-        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_response))
+        self.with_cluster_id(result.unwrap_or_else(HttpError::into_response))
     }
 
     /// Authenticates a request that requires root permissions.
@@ -279,7 +279,7 @@ impl V2 {
             .collect()
     }
 
-    fn all_users(&self) -> Answer {
+    fn all_users(&self) -> HttpResponse {
         #[derive(Serialize)]
         struct All {
             users: Option<Vec<UserJson>>,
@@ -290,7 +290,7 @@ impl V2 {
         line(StatusCode::OK, &All { users })
     }
 
-    fn all_roles(&self) -> Answer {
+    fn all_roles(&self) -> HttpResponse {
         #[derive(Serialize)]
         struct All {
             roles: Vec<Role>,
@@ -314,7 +314,7 @@ impl V2 {
         }
     }
 
-    fn show_user(&self, name: &str) -> Result<Answer, HttpError> {
+    fn show_user(&self, name: &str) -> Result<HttpResponse, HttpError> {
         let (user, _) = self.user(name).ok_or_else(|| no_user(name))?;
         // As in etcd, a nonexistent role is an error here, although it can be granted and is omitted from the user list.
         let mut roles = items(&user.roles).iter();
@@ -329,7 +329,7 @@ impl V2 {
         caller: &Caller,
         name: &str,
         body: Result<Bytes, BodyError>,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let asked: User = parse(body)?;
         let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
         if asked.user != name {
@@ -404,7 +404,7 @@ impl V2 {
         caller: &Caller,
         name: &str,
         body: Result<Bytes, BodyError>,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let asked: Role = parse(body)?;
         let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
         if asked.role != name {
@@ -458,7 +458,7 @@ impl V2 {
         Ok(line(status, &role))
     }
 
-    async fn delete_user(&self, caller: &Caller, name: &str) -> Result<Answer, HttpError> {
+    async fn delete_user(&self, caller: &Caller, name: &str) -> Result<HttpResponse, HttpError> {
         if name == ROOT && self.has_v2_users() {
             let why = "auth: Cannot delete root user while auth is enabled.";
             return Err(refuse(StatusCode::FORBIDDEN, why));
@@ -467,7 +467,7 @@ impl V2 {
         self.delete(caller, node_path("users", name), missing).await
     }
 
-    async fn delete_role(&self, caller: &Caller, name: &str) -> Result<Answer, HttpError> {
+    async fn delete_role(&self, caller: &Caller, name: &str) -> Result<HttpResponse, HttpError> {
         if name == ROOT {
             return Err(root_role());
         }
@@ -475,7 +475,7 @@ impl V2 {
         self.delete(caller, node_path("roles", name), missing).await
     }
 
-    async fn enable(&self, caller: &Caller, is_enabled: bool) -> Result<Answer, HttpError> {
+    async fn enable(&self, caller: &Caller, is_enabled: bool) -> Result<HttpResponse, HttpError> {
         let conflict = |why: &str| Err(refuse(StatusCode::CONFLICT, why));
         match (is_enabled, self.has_v2_users()) {
             (true, true) => return conflict("auth: already enabled"),
@@ -498,7 +498,7 @@ impl V2 {
             ..V2Change::default()
         };
         self.change(caller, change).await.map_err(write_error)?;
-        Ok(answer(StatusCode::OK, JSON, ""))
+        Ok(build_response(StatusCode::OK, JSON, ""))
     }
 
     /// Creates the node if `index` is 0, and otherwise compares and swaps on that modified index.
@@ -530,7 +530,7 @@ impl V2 {
         caller: &Caller,
         key: Bytes,
         missing: String,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let change = V2Change {
             action: V2Action::Delete.into(),
             key,
@@ -538,7 +538,7 @@ impl V2 {
             ..V2Change::default()
         };
         match self.change(caller, change).await {
-            Ok(_) => Ok(answer(StatusCode::OK, JSON, "")),
+            Ok(_) => Ok(build_response(StatusCode::OK, JSON, "")),
             Err(refusal) if refusal.code == code::KEY_NOT_FOUND => {
                 Err(refuse(StatusCode::NOT_FOUND, missing))
             }

@@ -20,7 +20,9 @@ use super::form::Form;
 use super::request::Request;
 use super::watchers::WatchSpec;
 use super::{V2, json, key_of, now};
-use crate::api::http::{Answer, BodyError, answer, disable_proxy_buffering, method_not_allowed};
+use crate::api::http::{
+    BodyError, HttpResponse, build_response, disable_proxy_buffering, method_not_allowed,
+};
 use crate::core::ProposeError;
 use crate::core::admission::pair_cost;
 use crate::core::proposal::Proposal;
@@ -45,8 +47,8 @@ impl Proposal for V2Change {
         Op::V2Change(self)
     }
 
-    fn response(answer: Response) -> Option<Self::Response> {
-        match answer {
+    fn response(applied: Response) -> Option<Self::Response> {
+        match applied {
             Response::V2Change(response) => Some(response),
             _ => None,
         }
@@ -95,20 +97,20 @@ impl V2 {
         request: &head::Parts,
         body: Result<Bytes, BodyError>,
         path: &[u8],
-    ) -> Answer {
+    ) -> HttpResponse {
         if let Some(refusal) = method_not_allowed(request, METHODS) {
             return refusal;
         }
-        let answered = self.try_keys(request, body, path).await;
-        self.with_cluster_id(answered.unwrap_or_else(|refusal| {
+        let result = self.try_keys(request, body, path).await;
+        self.with_cluster_id(result.unwrap_or_else(|refusal| {
             let Found {
                 status,
                 index,
                 text,
             } = Found::refused(&refusal);
-            let mut answer = answer(status, "application/json", text);
-            answer.headers_mut().insert(INDEX, index.into());
-            answer
+            let mut response = build_response(status, "application/json", text);
+            response.headers_mut().insert(INDEX, index.into());
+            response
         }))
     }
 
@@ -117,7 +119,7 @@ impl V2 {
         request: &head::Parts,
         body: Result<Bytes, BodyError>,
         path: &[u8],
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<HttpResponse, Refusal> {
         let key = key_of(path);
         let body = match is_form(request) {
             true => body.map_err(|unread| {
@@ -252,15 +254,20 @@ impl V2 {
         committed.map_err(raft_error)?.response
     }
 
-    fn with_headers(&self, status: StatusCode, index: u64, mut answer: Answer) -> Answer {
-        *answer.status_mut() = status;
+    fn with_headers(
+        &self,
+        status: StatusCode,
+        index: u64,
+        mut response: HttpResponse,
+    ) -> HttpResponse {
+        *response.status_mut() = status;
         let raft = self.core.raft_status();
-        let headers = answer.headers_mut();
+        let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(INDEX, index.into());
         headers.insert(RAFT_INDEX, raft.committed.into());
         headers.insert(RAFT_TERM, raft.term.into());
-        answer
+        response
     }
 }
 
@@ -273,16 +280,16 @@ fn is_form(request: &head::Parts) -> bool {
         && kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case(FORM))
 }
 
-fn full_response(text: Vec<u8>) -> Answer {
-    Answer::new(Full::from(text).boxed_unsync())
+fn full_response(text: Vec<u8>) -> HttpResponse {
+    HttpResponse::new(Full::from(text).boxed_unsync())
 }
 
 /// Streams each line as a single chunk, because C clients treat one read as a complete message.
-fn streaming_response(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> Answer {
+fn streaming_response(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> HttpResponse {
     let frames = lines.map(|line| Ok::<_, Infallible>(Frame::data(line.into())));
-    let mut answer = Answer::new(StreamBody::new(frames).boxed_unsync());
-    disable_proxy_buffering(&mut answer);
-    answer
+    let mut response = HttpResponse::new(StreamBody::new(frames).boxed_unsync());
+    disable_proxy_buffering(&mut response);
+    response
 }
 
 /// Builds the error for a request that the cluster did not execute, or whose outcome is unknown.

@@ -9,7 +9,7 @@ use http::{Method, StatusCode, request as head};
 use serde::{Deserialize, Serialize};
 
 use super::{V2, json};
-use crate::api::http::{Answer, BodyError, answer, error, method_not_allowed};
+use crate::api::http::{BodyError, HttpResponse, build_response, error, method_not_allowed};
 use crate::config::{Url, member_id};
 use crate::core::MembersError;
 use crate::rpc::field_limits;
@@ -56,7 +56,7 @@ impl V2 {
         request: &head::Parts,
         body: Result<Bytes, BodyError>,
         id: &[u8],
-    ) -> Answer {
+    ) -> HttpResponse {
         if let Some(refusal) = method_not_allowed(request, "GET,POST,DELETE,PUT") {
             return refusal;
         }
@@ -68,7 +68,7 @@ impl V2 {
             return self.with_cluster_id(refusal.into_response());
         }
         let id = String::from_utf8_lossy(id);
-        let answered = match request.method {
+        let result = match request.method {
             Method::GET => self.find(&id),
             Method::POST => self.add(request, body).await,
             _ if id.is_empty() => {
@@ -78,10 +78,10 @@ impl V2 {
             Method::PUT => self.update(request, body, &id).await,
             _ => self.remove(&id).await,
         };
-        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_response))
+        self.with_cluster_id(result.unwrap_or_else(HttpError::into_response))
     }
 
-    fn find(&self, id: &str) -> Result<Answer, HttpError> {
+    fn find(&self, id: &str) -> Result<HttpResponse, HttpError> {
         let leader = self.core.raft_status().leader;
         let state = self.core.state().read();
         let members = state.members();
@@ -102,7 +102,7 @@ impl V2 {
         &self,
         request: &head::Parts,
         body: Result<Bytes, BodyError>,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let peer_ur_ls = parse_peer_urls(request, body)?;
         let unique = self.core.unique_id();
         let member = Member {
@@ -119,7 +119,7 @@ impl V2 {
         request: &head::Parts,
         body: Result<Bytes, BodyError>,
         id: &str,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let member = Member {
             id: parse(id)?,
             peer_ur_ls: parse_peer_urls(request, body)?,
@@ -128,7 +128,7 @@ impl V2 {
         self.change_members(Kind::Update(member), id).await
     }
 
-    async fn remove(&self, id: &str) -> Result<Answer, HttpError> {
+    async fn remove(&self, id: &str) -> Result<HttpResponse, HttpError> {
         let number = parse(id)?;
         if self.core.was_removed(number) {
             let why = format!("Member permanently removed: {id}");
@@ -137,9 +137,9 @@ impl V2 {
         self.change_members(Kind::Remove(number), id).await
     }
 
-    async fn change_members(&self, change: Kind, id: &str) -> Result<Answer, HttpError> {
+    async fn change_members(&self, change: Kind, id: &str) -> Result<HttpResponse, HttpError> {
         let Err(why) = self.core.change_members(change).await else {
-            return Ok(answer(StatusCode::NO_CONTENT, JSON, ""));
+            return Ok(build_response(StatusCode::NO_CONTENT, JSON, ""));
         };
         Err(match why {
             MembersError::Refused(MemberRefusal::NotFound) => unknown(id),
@@ -157,7 +157,7 @@ impl V2 {
     }
 
     /// Serves `/v2/machines`: the client URLs of all members.
-    pub(super) async fn machines(&self, request: &head::Parts) -> Answer {
+    pub(super) async fn machines(&self, request: &head::Parts) -> HttpResponse {
         if let Some(refusal) = method_not_allowed(request, "GET,HEAD") {
             return refusal;
         }
@@ -170,7 +170,7 @@ impl V2 {
             members.flat_map(|m| m.client_ur_ls.clone()).collect()
         };
         urls.sort();
-        answer(StatusCode::OK, "text/plain; charset=utf-8", urls.join(", "))
+        build_response(StatusCode::OK, "text/plain; charset=utf-8", urls.join(", "))
     }
 }
 
@@ -204,12 +204,12 @@ fn parse_peer_urls(
     Ok(urls.iter().map(Url::to_string).collect())
 }
 
-pub(super) fn line(status: StatusCode, content: &impl Serialize) -> Answer {
+pub(super) fn line(status: StatusCode, content: &impl Serialize) -> HttpResponse {
     let text = serde_json::to_string(content).unwrap_or_default();
     // Escape HTML characters as Go's JSON encoder does.
     let text = text.replace('<', "\\u003c").replace('>', "\\u003e");
     let text = text.replace('&', "\\u0026");
-    answer(status, JSON, text + "\n")
+    build_response(status, JSON, text + "\n")
 }
 
 pub(super) fn unauthorized() -> HttpError {
@@ -228,9 +228,9 @@ pub(super) struct HttpError {
 }
 
 impl HttpError {
-    pub(super) fn into_response(self) -> Answer {
+    pub(super) fn into_response(self) -> HttpResponse {
         let mut text = "{\"message\":".to_owned();
         json::quote(self.why.as_bytes(), &mut text);
-        answer(self.status, JSON, text + "}")
+        build_response(self.status, JSON, text + "}")
     }
 }

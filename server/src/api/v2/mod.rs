@@ -27,7 +27,7 @@ use http::Request;
 use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
 
 use super::grpc::Authenticator;
-use super::http::{self as pages, Answer, MountedHandler, RequestBody};
+use super::http::{self as pages, HttpResponse, MountedHandler, RequestBody};
 use crate::auth::Auth;
 use crate::core::Core;
 use crate::core::admission::Admission;
@@ -44,7 +44,7 @@ enum Route {
     Members,
     Auth,
     Machines,
-    Stats(fn(&V2) -> Answer),
+    Stats(fn(&V2) -> HttpResponse),
 }
 
 /// The routing table. `tests/e2e/route_permissions.rs` requires an entry for every route in it.
@@ -107,11 +107,11 @@ impl V2 {
         let v2 = Arc::new(self);
         Arc::new(move |request| {
             let v2 = Arc::clone(&v2);
-            Box::pin(async move { v2.answer(request).await })
+            Box::pin(async move { v2.handle(request).await })
         })
     }
 
-    async fn answer(&self, request: Request<RequestBody>) -> Answer {
+    async fn handle(&self, request: Request<RequestBody>) -> HttpResponse {
         let (mut request, body) = request.into_parts();
         let origin = body.origin();
         if request.headers.contains_key(AUTHORIZATION) {
@@ -122,7 +122,7 @@ impl V2 {
         let body = body.read(BODY_BYTES_MAX).await;
         let path = match paths::read(&request) {
             Ok(path) => path,
-            Err(answer) => return *answer,
+            Err(response) => return *response,
         };
         let mut routes = ROUTES.iter();
         let route = routes.find_map(|(start, route)| Some((route, under(start, &path)?)));
@@ -130,7 +130,7 @@ impl V2 {
             let body = body.as_deref().unwrap_or_default();
             self.begin_audit(&mut request, origin, &path, body).await;
         }
-        let answer = match route {
+        let response = match route {
             Some((Route::Keys, key)) => self.keys(&request, body, key).await,
             Some((Route::Members, id)) => {
                 let id = id.strip_prefix(b"/").unwrap_or(id);
@@ -141,16 +141,16 @@ impl V2 {
             Some((Route::Stats(stats), b"")) => self.stats(&request, *stats).await,
             _ => pages::not_found(),
         };
-        audit::conclude(&request, answer.status());
-        answer
+        audit::conclude(&request, response.status());
+        response
     }
 
-    fn with_cluster_id(&self, mut answer: Answer) -> Answer {
+    fn with_cluster_id(&self, mut response: HttpResponse) -> HttpResponse {
         let id = format!("{:x}", self.core.cluster_id());
         if let Ok(id) = HeaderValue::try_from(id) {
-            answer.headers_mut().insert(CLUSTER_ID, id);
+            response.headers_mut().insert(CLUSTER_ID, id);
         }
-        answer
+        response
     }
 }
 

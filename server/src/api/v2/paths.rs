@@ -4,13 +4,14 @@ use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, LOCATION};
 use http::{Method, StatusCode, request};
 
 use super::form::unescape;
-use crate::api::http::{Answer, answer};
+use crate::api::http::{HttpResponse, build_response};
 
 /// Returns the decoded request path. The error is a redirect to the canonical path, or a 400 response.
-pub(super) fn read(request: &request::Parts) -> Result<Vec<u8>, Box<Answer>> {
+pub(super) fn read(request: &request::Parts) -> Result<Vec<u8>, Box<HttpResponse>> {
     let Ok(path) = unescape(request.uri.path().as_bytes()) else {
         let text = "400 Bad Request";
-        let mut refusal = answer(StatusCode::BAD_REQUEST, "text/plain; charset=utf-8", text);
+        let mut refusal =
+            build_response(StatusCode::BAD_REQUEST, "text/plain; charset=utf-8", text);
         let close = HeaderValue::from_static("close");
         refusal.headers_mut().insert(CONNECTION, close);
         return Err(Box::new(refusal));
@@ -30,7 +31,7 @@ pub(super) fn read(request: &request::Parts) -> Result<Vec<u8>, Box<Answer>> {
         }
         _ => String::new(),
     };
-    let mut moved = answer(
+    let mut moved = build_response(
         StatusCode::MOVED_PERMANENTLY,
         "text/html; charset=utf-8",
         text,

@@ -14,7 +14,7 @@ pub struct Row {
         dead_code,
         reason = "the other tests get the expected response from etcd"
     )]
-    pub answer: Option<[&'static str; 3]>,
+    pub expected: Option<[&'static str; 3]>,
 }
 
 /// A request.
@@ -71,13 +71,13 @@ pub fn rows() -> Vec<Row> {
         }
         let (sent, then) = text.split_once(" then ").unwrap_or((text, ""));
         let then = then.split(", ").filter(|sent| !sent.is_empty());
-        let answer: Vec<_> = parts.collect();
+        let response: Vec<_> = parts.collect();
         Some(Row {
             times,
             sent: Sent::read(sent),
             then: then.map(Sent::read).collect(),
             pause: std::mem::take(&mut pause),
-            answer: answer.try_into().ok(),
+            expected: response.try_into().ok(),
         })
     });
     rows.collect()

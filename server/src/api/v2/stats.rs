@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::members::{refuse, unauthorized};
 use super::{V2, json, nanos};
-use crate::api::http::{Answer, answer, method_not_allowed};
+use crate::api::http::{HttpResponse, build_response, method_not_allowed};
 use crate::telemetry::logging::since_epoch;
 
 /// The counted actions, in etcd's output order.
@@ -99,8 +99,8 @@ impl V2 {
     pub(super) async fn stats(
         &self,
         request: &request::Parts,
-        stats: impl Fn(&Self) -> Answer,
-    ) -> Answer {
+        stats: impl Fn(&Self) -> HttpResponse,
+    ) -> HttpResponse {
         if let Some(refusal) = method_not_allowed(request, "GET") {
             return refusal;
         }
@@ -110,7 +110,7 @@ impl V2 {
         }
     }
 
-    pub(super) fn self_stats(&self) -> Answer {
+    pub(super) fn self_stats(&self) -> HttpResponse {
         let me = self.core.member_id();
         let name = self
             .core
@@ -141,23 +141,23 @@ impl V2 {
     }
 
     /// Serves `/v2/stats/leader`. Only the leader has statistics about followers.
-    pub(super) fn leader_stats(&self) -> Answer {
+    pub(super) fn leader_stats(&self) -> HttpResponse {
         let me = self.core.member_id();
         if !self.core.is_leader() {
             return refuse(StatusCode::FORBIDDEN, "not current leader").into_response();
         }
-        let answers = self.core.shared.peers.answers();
-        let followers = answers.into_iter().map(|(id, answers)| {
+        let stats = self.core.shared.peers.heartbeat_stats();
+        let followers = stats.into_iter().map(|(id, stats)| {
             let latency = Latency {
-                current: answers.last,
-                average: answers.mean,
-                standard_deviation: answers.standard_deviation(),
-                minimum: answers.lowest,
-                maximum: answers.highest,
+                current: stats.last,
+                average: stats.mean,
+                standard_deviation: stats.standard_deviation(),
+                minimum: stats.lowest,
+                maximum: stats.highest,
             };
             let counts = FollowerCounts {
-                fail: answers.failed,
-                success: answers.answered,
+                fail: stats.failed,
+                success: stats.succeeded,
             };
             (format!("{id:x}"), Follower { latency, counts })
         });
@@ -167,7 +167,7 @@ impl V2 {
         })
     }
 
-    pub(super) fn store_stats(&self) -> Answer {
+    pub(super) fn store_stats(&self) -> HttpResponse {
         let counts = self.counts.succeeded.iter().zip(&self.counts.failed);
         let mut text = "{".to_owned();
         for ((_, name), counts) in ACTIONS.iter().zip(counts) {
@@ -177,7 +177,7 @@ impl V2 {
         }
         let (expired, watchers) = (self.watchers.expired(), self.watchers.count());
         text += &format!("\"expireCount\":{expired},\"watchers\":{watchers}}}");
-        answer(StatusCode::OK, "application/json", text)
+        build_response(StatusCode::OK, "application/json", text)
     }
 }
 
@@ -185,7 +185,7 @@ fn time_text(unix_time: Duration) -> String {
     json::time_text(nanos(unix_time))
 }
 
-fn stats_response(stats: &impl Serialize) -> Answer {
+fn stats_response(stats: &impl Serialize) -> HttpResponse {
     let text = serde_json::to_string(stats).unwrap_or_default();
-    answer(StatusCode::OK, "application/json", text)
+    build_response(StatusCode::OK, "application/json", text)
 }

@@ -39,12 +39,12 @@ impl FakeApi {
         applied.outcome.expect("the entry is not rejected")
     }
 
-    fn answer(&mut self, sent: &Sent, then: &[Sent]) -> Found {
-        let answered = self.try_answer(sent, then);
-        answered.unwrap_or_else(|refusal| Found::refused(&refusal))
+    fn handle(&mut self, sent: &Sent, then: &[Sent]) -> Found {
+        let result = self.try_handle(sent, then);
+        result.unwrap_or_else(|refusal| Found::refused(&refusal))
     }
 
-    fn try_answer(&mut self, sent: &Sent, then: &[Sent]) -> Result<Found, Refusal> {
+    fn try_handle(&mut self, sent: &Sent, then: &[Sent]) -> Result<Found, Refusal> {
         let request = http::Request::builder().uri(&sent.target);
         let request = request.method(sent.method).body(()).expect("a request");
         let (request, ()) = request.into_parts();
@@ -73,7 +73,7 @@ impl FakeApi {
                 let index = self.state.v2().index();
                 let events = self.watchers.watch(self.state.v2(), &spec)?;
                 for sent in then {
-                    self.answer(sent, &[]);
+                    self.handle(sent, &[]);
                 }
                 let mut events = Box::pin(events);
                 let mut text = Vec::new();
@@ -212,10 +212,10 @@ fn responses_match_etcd() {
             api.apply(Op::V2Expire(V2Expire { time }));
         }
         for _ in 1..row.times {
-            api.answer(&row.sent, &[]);
+            api.handle(&row.sent, &[]);
         }
-        let found = api.answer(&row.sent, &row.then);
-        let Some([status, index, body]) = row.answer else {
+        let found = api.handle(&row.sent, &row.then);
+        let Some([status, index, body]) = row.expected else {
             continue;
         };
         let lines = body.split("; ").map(|rest| {
@@ -294,11 +294,11 @@ fn a_stream_that_would_miss_events_ends() {
     };
     let behind = watch(&api);
     for _ in 0..101 {
-        api.answer(&put, &[]);
+        api.handle(&put, &[]);
     }
     assert_eq!(behind.now_or_never(), Some(100));
     let replaced = watch(&api);
-    api.answer(&put, &[]);
+    api.handle(&put, &[]);
     api.watchers.effects(&[Effect::V2Replaced]);
     assert_eq!(replaced.now_or_never(), Some(1));
     assert_eq!(api.watchers.count(), 0);

@@ -101,7 +101,7 @@ impl Coordinator {
         }
         let first = || {
             let first = self.core().state().read().recall(caller)?;
-            let response = first.map(|first| replay(first).ok_or(RpcError::AnswerTooLong));
+            let response = first.map(|first| replay(first).ok_or(RpcError::ResponseTooLong));
             response.transpose()
         };
         if let Some(response) = first()? {

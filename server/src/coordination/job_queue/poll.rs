@@ -282,7 +282,7 @@ impl Poll<'_> {
         match self.recall(self.number)? {
             Some(Record::Abandoned) => Err(RpcError::SupersededByRetry),
             Some(record) => Box::pin(self.replay(record, acks)).await,
-            None => Err(RpcError::AnswerTooLong),
+            None => Err(RpcError::ResponseTooLong),
         }
     }
 
@@ -594,7 +594,7 @@ impl Poll<'_> {
                     .write(&with_note(&caller, &ABANDONED), TxnRequest::default())
                     .await;
                 if self.recall(self.number)?.is_none() {
-                    return Err(written.err().unwrap_or(RpcError::AnswerTooLong));
+                    return Err(written.err().unwrap_or(RpcError::ResponseTooLong));
                 }
                 continue;
             };

@@ -38,7 +38,7 @@ impl Record {
             .read()
             .recall(&part(caller, number))?;
         let Some(first) = first else { return Ok(None) };
-        let lease = i64::decode(first.note).map_err(|_| RpcError::AnswerTooLong)?;
+        let lease = i64::decode(first.note).map_err(|_| RpcError::ResponseTooLong)?;
         Ok(Some(match first.response {
             Some(Response::QueueStep(outcome)) => Self::Step {
                 lease: outcome

@@ -30,12 +30,12 @@ pub(crate) async fn release(
         let record = scan::pair(core, &record_key(lease, id)).await?;
         let hold = record.as_ref().and_then(StoredHold::parse);
         let hold = hold.map(|hold| Tracked::new(coordinator, hold));
-        let answered = match &hold {
-            Some(hold) => answered_requests(coordinator, caller, hold).await?,
+        let fulfilled = match &hold {
+            Some(hold) => fulfilled_requests(coordinator, caller, hold).await?,
             None => Vec::new(),
         };
         let write = |mut txn: TxnRequest| {
-            txn.success.extend(answered.iter().map(delete));
+            txn.success.extend(fulfilled.iter().map(delete));
             if hold.is_none() && planted(Mutant::EarlyReleaseIgnored) {
                 txn.success.clear();
             }
@@ -66,7 +66,7 @@ pub(crate) async fn release(
 }
 
 /// Returns the release requests for a hold that is ending. They name only the session, so they would reach its next hold, too.
-async fn answered_requests(
+async fn fulfilled_requests(
     coordinator: &Coordinator,
     caller: &Caller,
     hold: &Tracked<'_>,

@@ -270,12 +270,12 @@ async fn is_known_to_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
         let question = call::Question::TookPart(TookPartRequest {
             member_id: bootstrap.member_id,
         });
-        let answer = async {
+        let reply = async {
             let opened = net.open(member.peer_urls.clone(), hello).await;
             ask(opened.ok()?, question).await
         };
-        let answer = tokio::time::timeout(QUERY_TIMEOUT, answer).await;
-        matches!(answer, Ok(Some(reply::Answer::TookPart(answer))) if answer.took_part)
+        let reply = tokio::time::timeout(QUERY_TIMEOUT, reply).await;
+        matches!(reply, Ok(Some(reply::Answer::TookPart(reply))) if reply.took_part)
     });
     join_all(asked).await.contains(&true)
 }

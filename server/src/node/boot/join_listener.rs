@@ -91,7 +91,7 @@ impl JoinListener {
 
 /// Queries the membership over an offered stream, which the peer then treats as an inbound one.
 pub(super) async fn ask(mut offer: PeerStream) -> Option<MembersResponse> {
-    let answer = async {
+    let pending = async {
         let kind = Some(frame::Kind::Hello(anonymous_hello()));
         offer.tx.send(Frame { kind }).await.ok()?;
         match offer.rx.next().await?.kind? {
@@ -99,5 +99,5 @@ pub(super) async fn ask(mut offer: PeerStream) -> Option<MembersResponse> {
             _ => None,
         }
     };
-    timeout(QUERY_TIMEOUT, answer).await.ok()?
+    timeout(QUERY_TIMEOUT, pending).await.ok()?
 }

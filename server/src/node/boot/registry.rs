@@ -130,7 +130,7 @@ impl RegistryClient {
 async fn with_retries<T>(request: impl AsyncFn() -> Result<T, Error>) -> Result<T, String> {
     loop {
         match request().await {
-            Ok(answer) => return Ok(answer),
+            Ok(reply) => return Ok(reply),
             Err(error @ (Error::Unavailable { .. } | Error::Unknown { .. })) => {
                 tracing::warn!(%error, "request to the cluster at --discovery-endpoints failed; retrying");
             }

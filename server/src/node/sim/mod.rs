@@ -285,7 +285,7 @@ impl SimNet {
             };
             (accept, *hello, frames.clone())
         };
-        let (tx, mut answers) = mpsc::channel(FRAMES_BUFFERED);
+        let (tx, mut responses) = mpsc::channel(FRAMES_BUFFERED);
         let stream = PeerStream {
             tx,
             rx: futures_util::stream::iter(frames).boxed(),
@@ -294,7 +294,7 @@ impl SimNet {
         if accepted {
             self.inner.lock().counts.stale_snapshots += 1;
             self.runtime
-                .spawn(async move { while answers.recv().await.is_some() {} });
+                .spawn(async move { while responses.recv().await.is_some() {} });
         }
         accepted
     }

@@ -49,10 +49,10 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         step: &QueueStep,
-        answering: ResponseContext<'_>,
+        response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
-        let archive = answering.archive;
+        let archive = response_context.archive;
         let mut planner = Planner::new(step).map_err(|_| ApplyError::Malformed)?;
         self.alarms.admit()?;
         for claim in step.claims.iter().filter(|claim| claim.waiter == 0) {
@@ -66,7 +66,7 @@ impl State {
         loop {
             let claim = planner.claim();
             let waiter = claim.and_then(|claim| claim.caller.as_ref());
-            if waiter.is_some_and(|waiter| self.is_answered(waiter, caller)) {
+            if waiter.is_some_and(|waiter| self.has_stored_response(waiter, caller)) {
                 planner.skip_claim();
                 continue;
             }
@@ -101,7 +101,11 @@ impl State {
         }
         let view = QueueView::new(self, planner.keys(), policy, archive).for_planner(&planner);
         let mut jobs = Vec::new();
-        for delivery in planner.deliveries().iter().filter(|_| answering.is_awaited) {
+        for delivery in planner
+            .deliveries()
+            .iter()
+            .filter(|_| response_context.is_awaited)
+        {
             jobs.extend(step::delivered(&view, planner.keys(), delivery));
         }
         let mut result = planner.into_result();
@@ -115,10 +119,9 @@ impl State {
     }
 
     /// Whether a waiter's request ID has a stored response, or is about to get that of the step.
-    fn is_answered(&self, waiter: &Caller, proposer: Option<&Caller>) -> bool {
+    fn has_stored_response(&self, waiter: &Caller, proposer: Option<&Caller>) -> bool {
         RetryableRequest::by(waiter, self.dedup_rules, || 0).is_some_and(|call| {
-            self.answers.contains(&call)
-                || proposer.is_some_and(|it| it.retry_id == waiter.retry_id)
+            self.dedup.contains(&call) || proposer.is_some_and(|it| it.retry_id == waiter.retry_id)
         })
     }
 
@@ -136,7 +139,7 @@ impl State {
             };
             changes
                 .rows
-                .extend(self.answers.keep(call, self.revision, &result.into()));
+                .extend(self.dedup.keep(call, self.revision, &result.into()));
         }
     }
 
@@ -255,14 +258,16 @@ fn write(
     branches: &mut impl Iterator<Item = bool>,
     archive: &dyn Archive,
 ) {
-    let answering = ResponseContext {
+    let response_context = ResponseContext {
         archive,
         is_awaited: false,
     };
     for op in ops {
         match &op.request {
-            Some(Request::RequestPut(put)) => drop(next.put(put, answering)),
-            Some(Request::RequestDeleteRange(delete)) => drop(next.delete_range(delete, answering)),
+            Some(Request::RequestPut(put)) => drop(next.put(put, response_context)),
+            Some(Request::RequestDeleteRange(delete)) => {
+                drop(next.delete_range(delete, response_context))
+            }
             Some(Request::RequestTxn(nested)) => {
                 let ops = txn::taken(nested, branches.next().unwrap_or_default());
                 write(next, ops, branches, archive);

@@ -71,7 +71,7 @@ fn a_rejected_request_can_be_retried_and_an_oversized_response_is_not_replayed()
     };
     apply(&mut state, "del", delete()).outcome.unwrap();
     let retry = apply(&mut state, "del", delete());
-    assert_eq!(retry.outcome.unwrap_err(), ApplyError::AnswerTooLong);
+    assert_eq!(retry.outcome.unwrap_err(), ApplyError::ResponseTooLong);
 }
 
 #[test]

@@ -722,10 +722,10 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
         requests.revision = model.revision;
         requests.compact_revision = model.compact_revision;
         let request = requests.range();
-        let answer = model.range(&request, model.revision);
-        assert_eq!(world.range(request.clone()), answer);
+        let model_response = model.range(&request, model.revision);
+        assert_eq!(world.range(request.clone()), model_response);
         if requests.with_probability(10) {
-            scans.begin(&world, &request, answer);
+            scans.begin(&world, &request, model_response);
         }
         scans.step(&world, &mut requests.rng);
 

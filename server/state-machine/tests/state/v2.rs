@@ -58,9 +58,9 @@ fn the_rows_contain_the_whole_tree() {
                 _ => world.apply(random_change(&mut random, time)),
             };
             let after = world.state.v2().index();
-            if let Ok(Response::V2Change(answer)) = applied.outcome {
-                assert_eq!(after - before, u64::from(answer.is_ok()));
-                assert_eq!(applied.rows.is_empty(), answer.is_err());
+            if let Ok(Response::V2Change(response)) = applied.outcome {
+                assert_eq!(after - before, u64::from(response.is_ok()));
+                assert_eq!(applied.rows.is_empty(), response.is_err());
             }
         }
         assert_eq!(world.reloaded(), world.state);

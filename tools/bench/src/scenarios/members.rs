@@ -169,8 +169,8 @@ pub async fn outage(target: &mut Target, shutdown: Shutdown) -> Result<Metrics> 
     let mut urls = target.urls();
     urls.remove(leader);
     let connections = Connection::open_many(&urls, urls.len()).await?;
-    let answered = Arc::new(Mutex::new(vec![Instant::now()]));
-    let puts = tokio::spawn(put_steadily(connections, answered.clone()));
+    let completions = Arc::new(Mutex::new(vec![Instant::now()]));
+    let puts = tokio::spawn(put_steadily(connections, completions.clone()));
     tokio::time::sleep(Duration::from_millis(500)).await;
     let gone = Instant::now();
     let member = &mut target.cluster.members[leader];
@@ -180,7 +180,7 @@ pub async fn outage(target: &mut Target, shutdown: Shutdown) -> Result<Metrics> 
     }
     loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let last = answered.lock().last().copied();
+        let last = completions.lock().last().copied();
         let is_served = last.is_some_and(|last| last > gone && last.elapsed() < SERVED_WITHIN);
         // Wait long enough to include a late election.
         if is_served && gone.elapsed() > Duration::from_secs(2) {
@@ -193,18 +193,18 @@ pub async fn outage(target: &mut Target, shutdown: Shutdown) -> Result<Metrics> 
     puts.abort();
     target.cluster.members[leader].start()?;
     target.cluster.ready().await?;
-    let mut answered = std::mem::take(&mut *answered.lock());
-    answered.sort_unstable();
-    let gaps = answered.windows(2).map(|pair| pair[1] - pair[0]);
+    let mut completions = std::mem::take(&mut *completions.lock());
+    completions.sort_unstable();
+    let gaps = completions.windows(2).map(|pair| pair[1] - pair[0]);
     let longest = gaps.max().context("no put succeeded")?;
     Ok(vec![(Metric::OutageMillis, longest.as_secs_f64() * 1000.0)])
 }
 
 /// Sends a put every 5 ms, round-robin and open loop, and records when each succeeds.
-async fn put_steadily(connections: Vec<Connection>, answered: Arc<Mutex<Vec<Instant>>>) {
+async fn put_steadily(connections: Vec<Connection>, completions: Arc<Mutex<Vec<Instant>>>) {
     let mut calls = JoinSet::new();
     for connection in connections.iter().cycle() {
-        let (connection, answered) = (connection.clone(), answered.clone());
+        let (connection, completions) = (connection.clone(), completions.clone());
         calls.spawn(async move {
             let put = requests::put_request("alive".into(), 0);
             if connection
@@ -212,7 +212,7 @@ async fn put_steadily(connections: Vec<Connection>, answered: Arc<Mutex<Vec<Inst
                 .await
                 .is_ok()
             {
-                answered.lock().push(Instant::now());
+                completions.lock().push(Instant::now());
             }
         });
         while calls.try_join_next().is_some() {}

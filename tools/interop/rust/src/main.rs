@@ -159,10 +159,10 @@ async fn leases(client: &mut Client) -> Outcome {
             Some(PutOptions::new().with_lease(lease.id())),
         )
         .await?;
-    let (mut keeper, mut answers) = client.lease_keep_alive(lease.id()).await?;
+    let (mut keeper, mut responses) = client.lease_keep_alive(lease.id()).await?;
     for _ in 0..3 {
         keeper.keep_alive().await?;
-        assert_eq!(answers.message().await?.expect("an open stream").ttl(), 2);
+        assert_eq!(responses.message().await?.expect("an open stream").ttl(), 2);
         tokio::time::sleep(Duration::from_millis(900)).await;
     }
     assert_eq!(

@@ -162,7 +162,7 @@ impl Session {
                 return None;
             }
             let published = self.take_announcements();
-            self.answer_progress(published);
+            self.send_requested_progress(published);
             if !self.outbox.is_empty() {
                 continue;
             }
@@ -515,7 +515,7 @@ impl Session {
 
     /// Responds to a progress request once all events published before it are sent. The request is dropped if a watcher starts
     /// at a later revision.
-    fn answer_progress(&mut self, published: i64) {
+    fn send_requested_progress(&mut self, published: i64) {
         let Some(wanted) = self.progress_wanted else {
             return;
         };

@@ -38,7 +38,7 @@ async fn send_frames(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
     let input = [&begin[..], &frames.concat()].concat();
     let (mut client, stream) = tokio::io::duplex(input.len());
     client.write_all(&input).await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // A connection that survives the frames is eventually closed by the keepalive timeout.
     let (_, read) = tokio::join!(
         serve(
@@ -47,10 +47,10 @@ async fn send_frames(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
             limiter.take(10, true).unwrap(),
             placement()
         ),
-        client.read_to_end(&mut answer)
+        client.read_to_end(&mut response)
     );
     read.unwrap();
-    let mut rest = &answer[..];
+    let mut rest = &response[..];
     let mut error = None;
     while let [a, b, c, kind, _, _, _, _, _, payload @ ..] = rest {
         let length = u32::from_be_bytes([0, *a, *b, *c]) as usize;

@@ -95,8 +95,8 @@ fn undeclared(length: usize) -> SentBody {
     StreamBody::new(stream::iter([Ok(frame)])).boxed_unsync()
 }
 
-async fn text(answer: Response<Incoming>) -> String {
-    let body = answer.into_body().collect().await.unwrap().to_bytes();
+async fn text(response: Response<Incoming>) -> String {
+    let body = response.into_body().collect().await.unwrap().to_bytes();
     String::from_utf8(body.into()).unwrap()
 }
 
@@ -104,8 +104,8 @@ async fn text(answer: Response<Incoming>) -> String {
 async fn a_body_over_the_limit_is_refused() {
     for body in [declared, undeclared] {
         for mut client in Client::both(echo()).await {
-            let answer = client.post(body(LIMIT)).await;
-            assert_eq!(text(answer).await.len(), LIMIT);
+            let response = client.post(body(LIMIT)).await;
+            assert_eq!(text(response).await.len(), LIMIT);
             let refusal = client.post(body(LIMIT + 1)).await;
             assert_eq!(refusal.status(), 413);
             let reason = "request body exceeds the limit of 1000 bytes";
@@ -146,15 +146,15 @@ async fn expect_100_continue_is_honored_unless_the_body_is_too_long() {
     let mut client = connect(echo()).await;
     client.write_all(head(5).as_bytes()).await.unwrap();
     let asked = "HTTP/1.1 100 Continue\r\n\r\n";
-    let mut answer = vec![0; asked.len()];
-    client.read_exact(&mut answer).await.unwrap();
-    assert_eq!(String::from_utf8(answer).unwrap(), asked);
+    let mut response = vec![0; asked.len()];
+    client.read_exact(&mut response).await.unwrap();
+    assert_eq!(String::from_utf8(response).unwrap(), asked);
     client.write_all(b"hello").await.unwrap();
     client.write_all(head(LIMIT + 1).as_bytes()).await.unwrap();
-    let mut answers = String::new();
-    client.read_to_string(&mut answers).await.unwrap();
-    let (answer, refusal) = answers.split_once("hello").unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
+    let mut responses = String::new();
+    client.read_to_string(&mut responses).await.unwrap();
+    let (response, refusal) = responses.split_once("hello").unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
     assert!(refusal.starts_with("HTTP/1.1 413 "), "{refusal}");
 }
 
@@ -171,15 +171,15 @@ async fn a_streaming_response_lasts_until_the_client_disconnects() {
         })
     });
     for mut client in Client::both(handler).await {
-        let mut answer = client.post(declared(1)).await.into_body();
+        let mut response = client.post(declared(1)).await.into_body();
         let lines = begun.recv().await.unwrap();
         for line in ["one\n", "two\n"] {
             lines.send(line.into()).await.unwrap();
             tokio::time::sleep(Duration::from_secs(3600)).await;
-            let frame = answer.frame().await.unwrap().unwrap();
+            let frame = response.frame().await.unwrap().unwrap();
             assert_eq!(frame.into_data().unwrap(), line);
         }
-        drop((answer, client));
+        drop((response, client));
         lines.closed().await;
     }
 }

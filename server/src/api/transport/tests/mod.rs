@@ -153,9 +153,9 @@ impl Running {
 async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 fn health_request(service: &str) -> HealthCheckRequest {
@@ -167,16 +167,16 @@ fn health_request(service: &str) -> HealthCheckRequest {
 #[tokio::test]
 async fn one_port_serves_grpc_and_plain_http() {
     let running = start_local(Protocols::All(Paths::Client)).await;
-    let answer = running
+    let response = running
         .grpc()
         .await
         .check(health_request(""))
         .await
         .unwrap();
-    assert_eq!(answer.into_inner().status, 1);
-    let answer = running.http1("/health").await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-    assert!(answer.ends_with(r#"{"health":"true","reason":""}"#));
+    assert_eq!(response.into_inner().status, 1);
+    let response = running.http1("/health").await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+    assert!(response.ends_with(r#"{"health":"true","reason":""}"#));
 }
 
 #[test]
@@ -225,8 +225,8 @@ async fn a_grpc_only_port_serves_no_plain_http() {
         .check(health_request(""))
         .await
         .unwrap();
-    let answer = running.http1("/health").await;
-    assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
+    let response = running.http1("/health").await;
+    assert!(response.starts_with("HTTP/1.1 404 "), "{response}");
 }
 
 #[tokio::test]
@@ -240,8 +240,8 @@ async fn an_http_only_port_serves_no_grpc() {
             .await
             .is_err()
     );
-    let answer = running.http1("/version").await;
-    assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
+    let response = running.http1("/version").await;
+    assert!(response.starts_with("HTTP/1.1 404 "), "{response}");
 }
 
 #[tokio::test]
@@ -321,9 +321,9 @@ async fn garbage_input_closes_only_its_own_connection() {
         .await
         .unwrap();
     stream.write_all(&[0xff; 64]).await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The kernel may deliver either an error response or a reset.
-    let _ = stream.read_to_end(&mut answer).await;
+    let _ = stream.read_to_end(&mut response).await;
     running
         .grpc()
         .await

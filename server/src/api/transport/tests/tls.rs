@@ -41,20 +41,20 @@ async fn one_address_accepts_plaintext_and_tls() {
             .unwrap()
     };
     let unix = async || tokio::net::UnixStream::connect(&path).await.unwrap();
-    for answer in [
+    for response in [
         exchange(&mut tcp().await, "/").await,
         exchange(&mut unix().await, "/").await,
     ] {
-        assert!(answer.ends_with("\r\n\r\nfalse None"), "{answer}");
+        assert!(response.ends_with("\r\n\r\nfalse None"), "{response}");
     }
     let mut over_tcp = alice.connect(tcp().await, "127.0.0.1").await.unwrap();
     let mut over_unix = alice.connect(unix().await, "127.0.0.1").await.unwrap();
-    for answer in [
+    for response in [
         exchange(&mut over_tcp, "/").await,
         exchange(&mut over_unix, "/").await,
     ] {
         let expected = "true Some(ClientCertificate { common_name: \"alice\" })";
-        assert!(answer.ends_with(expected), "{answer}");
+        assert!(response.ends_with(expected), "{response}");
     }
 }
 

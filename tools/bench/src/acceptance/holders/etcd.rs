@@ -16,7 +16,7 @@ use crate::grpc::{Connection, Stream};
 use crate::rpc::{self, KEEP_ALIVE};
 
 /// Maximum number of unanswered renewals on a stream. They fit in the smallest flow control window.
-const UNANSWERED_MAX: usize = 2000;
+const IN_FLIGHT_MAX: usize = 2000;
 
 impl Client {
     /// Grants a lease.
@@ -38,13 +38,13 @@ impl Client {
             }
             due = self.unrenewed_for(Duration::ZERO);
         };
-        let mut unanswered = 1;
+        let mut in_flight = 1;
         loop {
-            while unanswered < UNANSWERED_MAX
+            while in_flight < IN_FLIGHT_MAX
                 && let Some(id) = due.pop()
             {
                 stream.send(&pb::LeaseKeepAliveRequest { id }).await?;
-                unanswered += 1;
+                in_flight += 1;
             }
             tokio::select! {
                 biased;
@@ -52,7 +52,7 @@ impl Client {
                     let response = response?;
                     let renewed_at = (response.ttl > 0).then(Instant::now);
                     self.state.lock().record(response.id, renewed_at);
-                    unanswered -= 1;
+                    in_flight -= 1;
                 }
                 _ = ticks.tick(), if due.is_empty() => due = self.unrenewed_for(self.ttl / 3),
             }

@@ -120,10 +120,10 @@ async fn gather_by_calls(baton: &mut BatonClient<Channel>, group: &str, turn: us
     Ok(())
 }
 
-async fn last<T>(mut answers: Streaming<T>) -> Result<T> {
+async fn last<T>(mut responses: Streaming<T>) -> Result<T> {
     let mut last = None;
-    while let Some(answer) = answers.message().await? {
-        last = Some(answer);
+    while let Some(response) = responses.message().await? {
+        last = Some(response);
     }
     last.context("no response")
 }

@@ -201,7 +201,7 @@ async fn hold(kind: &str, endpoints: &str, name: &str, turns: usize, stays: bool
             wanted.what = Some(What::Lock(format!("{name}/{one}")));
             wanted.also = vec![format!("{name}/{other}")];
         }
-        let (_answers, held) = wait_until_held(&mut baton, wanted.clone()).await?;
+        let (_responses, held) = wait_until_held(&mut baton, wanted.clone()).await?;
         let id = held.job.map(|job| job.id);
         let share = match &id {
             Some(id) => format!(" 1 {id}"),
@@ -229,14 +229,14 @@ async fn wait_until_held(
     baton: &mut BatonClient<Channel>,
     wanted: pb::HoldRequest,
 ) -> Result<(Streaming<pb::HoldResponse>, pb::Held)> {
-    let mut answers = baton.hold(wanted).await?.into_inner();
+    let mut responses = baton.hold(wanted).await?.into_inner();
     loop {
-        let answer = answers
+        let response = responses
             .message()
             .await?
             .context("the response stream ended")?;
-        if let Some(Event::Held(held)) = answer.event {
-            return Ok((answers, held));
+        if let Some(Event::Held(held)) = response.event {
+            return Ok((responses, held));
         }
     }
 }

@@ -141,8 +141,8 @@ pub async fn a_configuration_by_calls(
         .await?
         .into_inner();
     for turn in 0.. {
-        let answer = configurations.message().await?;
-        let values = answer.context("the response stream ended")?.values;
+        let response = configurations.message().await?;
+        let values = response.context("the response stream ended")?.values;
         let number = |key| values.get(key).map_or(Ok(0), |text| text.parse::<i64>());
         let one = number("one")?;
         println!("configured {one} {}", number("other")?);
