@@ -438,8 +438,8 @@ impl Client {
 
     /// Returns the channel to the lease renewal task.
     pub(crate) fn renewals(&self) -> mpsc::UnboundedSender<renewals::RenewalRequest> {
-        served("lease renewal", &self.shared.renewals, |asks| {
-            renewals::serve(self.shared.core.clone(), asks)
+        served("lease renewal", &self.shared.renewals, |requests| {
+            renewals::serve(self.shared.core.clone(), requests)
         })
     }
 }

@@ -315,7 +315,7 @@ impl Flags {
         let (user, password) = match (&self.password, user.split_once(':')) {
             (Some(password), _) => (user.clone(), password.clone()),
             (None, Some((name, password))) => (name.to_owned(), password.to_owned()),
-            (None, None) => (user.clone(), crate::terminal::ask("Password: ")?),
+            (None, None) => (user.clone(), crate::terminal::prompt_secret("Password: ")?),
         };
         Ok(Some(Credentials { user, password }))
     }

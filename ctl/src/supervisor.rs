@@ -536,14 +536,14 @@ async fn supervise_command(
         }),
         until,
         stopping: Stopping::No,
-        is_asked_to_end: false,
+        termination_requested: false,
         options,
     };
     let mut directives = Frames::new(directives);
     let status = watch
         .until_ended(child, signals, child_changed, &mut directives, &mut reports)
         .await?;
-    let was_interrupted = watch.is_asked_to_end || status.signal().is_some();
+    let was_interrupted = watch.termination_requested || status.signal().is_some();
     if watch.stopping == Stopping::No && (was_interrupted || !options.foreground) {
         watch.stop_leftovers(&mut directives).await;
     }
@@ -581,7 +581,7 @@ struct Monitor {
     until: Deadline,
     stopping: Stopping,
     /// Whether a termination signal was forwarded.
-    is_asked_to_end: bool,
+    termination_requested: bool,
     options: SupervisorOptions,
 }
 
@@ -643,7 +643,7 @@ impl Monitor {
     async fn handle_suspension(&self, reports: &mut OwnedWriteHalf) {
         match suspended_by(self.command) {
             Some(Signal::TTIN | Signal::TTOU)
-                if self.is_asked_to_end && !self.options.foreground =>
+                if self.termination_requested && !self.options.foreground =>
             {
                 // It would wait forever, e.g. to restore the terminal's settings before it exits.
                 self.signal_command(Signal::KILL);
@@ -715,7 +715,7 @@ impl Monitor {
     fn forward(&mut self, signal: Signal) {
         self.signal_command(signal);
         if is_termination(signal) {
-            self.is_asked_to_end = true;
+            self.termination_requested = true;
             // A suspended process, such as one that has tried to prompt at the terminal, handles signals only after it resumes.
             self.signal_command(Signal::CONT);
         }
@@ -867,7 +867,7 @@ mod tests {
             processes: ProcessSet::Group(pid),
             until: until(Duration::ZERO),
             stopping: Stopping::No,
-            is_asked_to_end: false,
+            termination_requested: false,
             options: SupervisorOptions::parse(OsStr::new("quiet")),
         };
         let (directives, _reports) = ours.into_split();

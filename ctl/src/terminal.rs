@@ -21,7 +21,7 @@ fn open() -> std::io::Result<File> {
 }
 
 /// Prompts for a secret on the terminal, with echo disabled.
-pub fn ask(prompt: &str) -> Result<String> {
+pub fn prompt_secret(prompt: &str) -> Result<String> {
     let cannot = |error: &dyn std::fmt::Display| {
         Failure::error(format!(
             "cannot prompt for a password ({error}): pass it with --user=NAME:PASSWORD or --password"

@@ -30,7 +30,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// Minimum and maximum latency, in microseconds.
 const DELAY_US: (u64, u64) = (100, 1500);
 /// Maximum time until a client learns that a rebooted machine has lost its connection, in milliseconds.
-const ASKS_MS: u64 = 2000;
+const RESET_DELAY_MAX_MS: u64 = 2000;
 /// Connect timeout for an unreachable machine.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 
@@ -206,8 +206,8 @@ impl ClientNet {
             };
             let is_told = async {
                 self.lit(member).await;
-                let asks = self.shared.lock().rng.random_range(0..ASKS_MS);
-                tokio::time::sleep(Duration::from_millis(asks)).await;
+                let delay_ms = self.shared.lock().rng.random_range(0..RESET_DELAY_MAX_MS);
+                tokio::time::sleep(Duration::from_millis(delay_ms)).await;
                 self.whole(member).await;
             };
             tokio::select! {

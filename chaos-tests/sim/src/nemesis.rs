@@ -559,8 +559,8 @@ impl Injection {
             Fault::Defragment { target } => {
                 if self.aim(target) {
                     let member = self.members[0];
-                    let asked = self.ask(member, pb::DefragmentRequest {}).await;
-                    self.record_outcome(&asked);
+                    let outcome = self.call(member, pb::DefragmentRequest {}).await;
+                    self.record_outcome(&outcome);
                 }
             }
             Fault::MoveLeader => self.move_leader().await,
@@ -694,12 +694,12 @@ impl Injection {
 
     async fn stop(&self, member: Member) -> bool {
         let control = &self.nemesis.control;
-        let asked = control.seen(member).starts;
+        let starts_before = control.seen(member).starts;
         control.order(member, ProcessCommand::Stop).await;
         // Another fault may have killed and restarted the process meanwhile.
         let runs = || {
             let seen = control.seen(member);
-            seen.runs && seen.starts == asked
+            seen.runs && seen.starts == starts_before
         };
         let stopped = async {
             while runs() {
@@ -814,7 +814,7 @@ impl Injection {
         self.restart_stopped().await;
     }
 
-    async fn ask(&self, member: Member, request: impl Into<Request>) -> Outcome {
+    async fn call(&self, member: Member, request: impl Into<Request>) -> Outcome {
         let Nemesis { dial, recorder, .. } = &self.nemesis;
         let mut client = Client::new(dial, recorder, NEMESIS, member, Duration::from_secs(5));
         client.call(request).await
@@ -841,7 +841,7 @@ impl Injection {
             limit: 1,
             ..pb::RangeRequest::default()
         };
-        let revision = match self.ask(member, range).await {
+        let revision = match self.call(member, range).await {
             Outcome::Ok(response) => response.header().revision,
             failed => return self.record_outcome(&failed),
         };
@@ -855,8 +855,8 @@ impl Injection {
             revision,
             physical: false,
         };
-        let asked = self.ask(member, request).await;
-        self.record_outcome(&asked);
+        let outcome = self.call(member, request).await;
+        self.record_outcome(&outcome);
     }
 
     async fn move_leader(&mut self) {
@@ -867,8 +867,8 @@ impl Injection {
         self.members = vec![leader, to];
         let target_id = self.nemesis.control.seen(to).id;
         self.tell(Phase::Installing);
-        let asked = self.ask(leader, pb::MoveLeaderRequest { target_id }).await;
-        self.record_outcome(&asked);
+        let outcome = self.call(leader, pb::MoveLeaderRequest { target_id }).await;
+        self.record_outcome(&outcome);
     }
 
     async fn rolling_restart(&mut self) {

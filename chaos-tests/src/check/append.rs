@@ -114,9 +114,9 @@ impl Evidence {
                     transaction.reads.push((list, elements));
                 }
             }
-            Outcome::Unknown(_) => transaction.appends = asked(operation),
+            Outcome::Unknown(_) => transaction.appends = requested_appends(operation),
             Outcome::Failed(_) => {
-                for (_, element) in asked(operation) {
+                for (_, element) in requested_appends(operation) {
                     self.refused.insert(element, operation.id);
                 }
             }
@@ -297,7 +297,7 @@ fn done(request: &Request, reply: &Response) -> Vec<(Bytes, Bytes, bool)> {
 }
 
 /// Returns the appends that an operation requested.
-fn asked(operation: &Operation) -> Vec<(Bytes, u64)> {
+fn requested_appends(operation: &Operation) -> Vec<(Bytes, u64)> {
     effects::writes_of(&operation.request)
         .puts
         .iter()

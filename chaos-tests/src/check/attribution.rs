@@ -102,8 +102,8 @@ impl<'a> Explanations<'a> {
         let mut taken: Vec<Option<usize>> = vec![None; self.unknown.len()];
         let mut unexplained = Vec::new();
         for at in 0..self.open.len() {
-            let mut asked = BTreeSet::new();
-            if !self.place(at, &mut taken, &mut asked) {
+            let mut visited = BTreeSet::new();
+            if !self.place(at, &mut taken, &mut visited) {
                 unexplained.push(self.open[at].0);
             }
         }
@@ -114,12 +114,12 @@ impl<'a> Explanations<'a> {
     }
 
     /// Searches for an augmenting path from one revision.
-    fn place(&self, at: usize, taken: &mut [Option<usize>], asked: &mut BTreeSet<usize>) -> bool {
+    fn place(&self, at: usize, taken: &mut [Option<usize>], visited: &mut BTreeSet<usize>) -> bool {
         for &number in &self.open[at].1 {
-            if !asked.insert(number) {
+            if !visited.insert(number) {
                 continue;
             }
-            if taken[number].is_none_or(|other| self.place(other, taken, asked)) {
+            if taken[number].is_none_or(|other| self.place(other, taken, visited)) {
                 taken[number] = Some(at);
                 return true;
             }

@@ -6,7 +6,7 @@ use crate::history::{History, Member, MemberEvent, Nanos, Outcome, Request};
 /// The compactions of a run.
 #[derive(Debug, Default)]
 pub struct Compactions {
-    asked: Vec<CompactionCall>,
+    calls: Vec<CompactionCall>,
     starts: Vec<(Member, Nanos)>,
     /// Whether compactions may have happened that the history does not record.
     unknown: bool,
@@ -24,7 +24,7 @@ struct CompactionCall {
 impl Compactions {
     /// Collects the compactions of a history. `by_itself` means that auto-compaction is enabled.
     pub fn of(history: &History, by_itself: bool) -> Self {
-        let mut asked = Vec::new();
+        let mut calls = Vec::new();
         for op in &history.operations {
             let Request::Compact(request) = &op.request else {
                 continue;
@@ -34,7 +34,7 @@ impl Compactions {
                 Outcome::Unknown(_) => None,
                 Outcome::Failed(_) => continue,
             };
-            asked.push(CompactionCall {
+            calls.push(CompactionCall {
                 member: op.member,
                 revision: request.revision,
                 called: op.called,
@@ -48,9 +48,9 @@ impl Compactions {
         // A compaction fault normally records its call. Without one, its revision is unknown.
         let faults = fault_spans(history);
         let mut made = faults.values().filter(|life| life.kind == "compact");
-        let unknown = by_itself || made.any(|_| !asked.iter().any(|asked| asked.done.is_some()));
+        let unknown = by_itself || made.any(|_| !calls.iter().any(|calls| calls.done.is_some()));
         Self {
-            asked,
+            calls,
             starts: starts.collect(),
             unknown,
         }
@@ -58,14 +58,14 @@ impl Compactions {
 
     /// Returns whether the store may have been compacted at `revision` or later by time `at`.
     pub fn may_reach(&self, revision: i64, at: Nanos) -> bool {
-        let reaches = |asked: &CompactionCall| asked.revision >= revision && asked.called < at;
-        self.unknown || self.asked.iter().any(reaches)
+        let reaches = |call: &CompactionCall| call.revision >= revision && call.called < at;
+        self.unknown || self.calls.iter().any(reaches)
     }
 
     /// Returns whether the store may have been compacted at exactly `revision` by time `at`.
     pub fn may_be_at(&self, revision: i64, at: Nanos) -> bool {
-        let there = |asked: &CompactionCall| asked.revision == revision && asked.called < at;
-        self.unknown || self.asked.iter().any(there)
+        let there = |call: &CompactionCall| call.revision == revision && call.called < at;
+        self.unknown || self.calls.iter().any(there)
     }
 
     /// Returns the highest compaction that `member` has acknowledged between its last start and `at`.
@@ -73,10 +73,10 @@ impl Compactions {
         let starts = self.starts.iter().filter(|(of, _)| *of == member);
         let up_since = starts.map(|(_, start)| *start).filter(|start| *start <= at);
         let up_since = up_since.max().unwrap_or_default();
-        let done = self.asked.iter().filter(|asked| {
-            let done = asked.done.is_some_and(|done| done < at);
-            asked.member == member && done && up_since <= asked.called
+        let done = self.calls.iter().filter(|call| {
+            let done = call.done.is_some_and(|done| done < at);
+            call.member == member && done && up_since <= call.called
         });
-        done.map(|asked| asked.revision).max().unwrap_or_default()
+        done.map(|call| call.revision).max().unwrap_or_default()
     }
 }

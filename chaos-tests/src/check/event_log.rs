@@ -207,7 +207,7 @@ mod tests {
     use super::*;
     use crate::history::Error;
 
-    fn asked(start_revision: i64) -> WatchEvent {
+    fn watch_request(start_revision: i64) -> WatchEvent {
         WatchEvent::Asked(pb::WatchCreateRequest {
             start_revision,
             ..Default::default()
@@ -256,8 +256,17 @@ mod tests {
 
     #[test]
     fn a_witness_fills_what_compaction_took_from_another() {
-        let overtaken = vec![asked(1), received(2..4), broken(), asked(6), received(6..9)];
-        let witness = seen(vec![overtaken.clone(), vec![asked(1), received(2..7)]]);
+        let overtaken = vec![
+            watch_request(1),
+            received(2..4),
+            broken(),
+            watch_request(6),
+            received(6..9),
+        ];
+        let witness = seen(vec![
+            overtaken.clone(),
+            vec![watch_request(1), received(2..7)],
+        ]);
         assert_eq!((witness.end(), witness.lost), (8, None));
         assert_eq!(witness.violations, []);
 
@@ -277,10 +286,10 @@ mod tests {
             })
         };
         let torn = vec![
-            asked(1),
+            watch_request(1),
             part("0"),
             broken(),
-            asked(2),
+            watch_request(2),
             part("0"),
             received([2]),
         ];

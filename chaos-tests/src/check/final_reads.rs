@@ -19,17 +19,17 @@ pub fn judge(history: &History) -> Judgement {
         "Revisions are the same on every member, and every member of a healed cluster serves requests again.",
     );
     let last = || history.operations.iter().filter(|op| op.workload == FINAL);
-    let mut asked: BTreeMap<Member, BTreeSet<&str>> = BTreeMap::new();
+    let mut requested: BTreeMap<Member, BTreeSet<&str>> = BTreeMap::new();
     for operation in last() {
-        let asked = asked.entry(operation.member).or_default();
-        asked.insert(operation.request.name());
+        let requested = requested.entry(operation.member).or_default();
+        requested.insert(operation.request.name());
     }
     let mut hashes: BTreeMap<(i64, i64), (u32, u64, Member)> = BTreeMap::new();
     let mut hashed: BTreeMap<(i64, i64), BTreeSet<Member>> = BTreeMap::new();
     let succeeded = history.successes().filter(|(op, _)| op.workload == FINAL);
     for (operation, response) in succeeded {
-        if let Some(asked) = asked.get_mut(&operation.member) {
-            asked.remove(operation.request.name());
+        if let Some(requested) = requested.get_mut(&operation.member) {
+            requested.remove(operation.request.name());
         }
         match (&operation.request, response) {
             (Request::Put(_), _) => judgement.count("members that took a write", 1),
@@ -60,7 +60,7 @@ pub fn judge(history: &History) -> Judgement {
     let alike = hashed.values().map(BTreeSet::len).max();
     let compared = alike.filter(|members| *members > 1).unwrap_or_default();
     judgement.count("members whose hashes were compared", compared);
-    for (member, unread) in asked {
+    for (member, unread) in requested {
         if !unread.is_empty() {
             let operations = last()
                 .filter(|op| op.member == member && unread.contains(op.request.name()))

@@ -147,9 +147,9 @@ fn goes_back(run: &[&&StatusReport]) -> Option<Violation> {
     let mut committed = 0;
     let mut applied = 0;
     let mut known = 0;
-    let mut asked: Vec<&&&StatusReport> = run.iter().collect();
-    asked.sort_by_key(|said| said.from);
-    for said in asked {
+    let mut reports: Vec<&&&StatusReport> = run.iter().collect();
+    reports.sort_by_key(|said| said.from);
+    for said in reports {
         while let Some(before) = run.get(known).filter(|before| before.at <= said.from) {
             term = term.max(before.term);
             committed = committed.max(before.committed.unwrap_or_default());

@@ -49,8 +49,8 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
     let writes = closing
         .iter()
         .filter(|op| matches!(op.request, Request::Put(_)));
-    let asked: BTreeSet<Member> = writes.map(|op| op.member).collect();
-    if asked.is_empty() {
+    let requested: BTreeSet<Member> = writes.map(|op| op.member).collect();
+    if requested.is_empty() {
         let missing = "no request was sent to the members after the faults were healed";
         judgement.inconclusive.push(missing.into());
         return judgement;
@@ -60,7 +60,7 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
         .filter_map(|life| life.gone);
     let healed = healed.max().unwrap_or_default();
     let mut last = 0;
-    for member in &asked {
+    for member in &requested {
         responds_in_time(history, *member, healed, &mut judgement);
         let responses = closing.iter().filter(|op| op.member == *member);
         let taken = responses.filter_map(|op| match &op.outcome {
@@ -71,8 +71,8 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
         });
         last = taken.max().unwrap_or_default().max(last);
     }
-    agree(&closing, &asked, last, &mut judgement);
-    seen_by_witnesses(history, &asked, last, &mut judgement);
+    agree(&closing, &requested, last, &mut judgement);
+    seen_by_witnesses(history, &requested, last, &mut judgement);
     judgement
 }
 
@@ -130,13 +130,13 @@ fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
             let mut in_the_way = in_the_way.iter();
             !in_the_way.any(|(_, from, to)| *from <= until && since <= *to)
         };
-        let asked = history.operations.iter();
-        let mut asked: Vec<&Operation> = asked
+        let requested = history.operations.iter();
+        let mut requested: Vec<&Operation> = requested
             .filter(|op| op.member == member && needs_quorum(op))
             .collect();
-        asked.sort_by_key(|op| op.returned);
+        requested.sort_by_key(|op| op.returned);
         let mut failed: Vec<&Operation> = Vec::new();
-        for op in asked {
+        for op in requested {
             let since = failed.first().map_or(op.called, |first| first.returned);
             if is_ok(op) || !is_free(since, op.returned) {
                 failed.clear();
@@ -182,14 +182,19 @@ fn responds_in_time(history: &History, member: Member, healed: Nanos, judgement:
 }
 
 /// Checks that the members' final statuses agree.
-fn agree(closing: &[&Operation], asked: &BTreeSet<Member>, last: i64, judgement: &mut Judgement) {
+fn agree(
+    closing: &[&Operation],
+    requested: &BTreeSet<Member>,
+    last: i64,
+    judgement: &mut Judgement,
+) {
     let mut statuses: BTreeMap<Member, &pb::StatusResponse> = BTreeMap::new();
     for op in closing {
         if let Outcome::Ok(Response::Status(status)) = &op.outcome {
             statuses.insert(op.member, status);
         }
     }
-    for member in asked {
+    for member in requested {
         let Some(status) = statuses.get(member) else {
             let what = format!("member {member} does not report its status");
             judgement.violated(Violation::new(what));
@@ -219,7 +224,7 @@ fn agree(closing: &[&Operation], asked: &BTreeSet<Member>, last: i64, judgement:
 
 fn seen_by_witnesses(
     history: &History,
-    asked: &BTreeSet<Member>,
+    requested: &BTreeSet<Member>,
     last: i64,
     judgement: &mut Judgement,
 ) {
@@ -235,7 +240,7 @@ fn seen_by_witnesses(
             *seen = kv.mod_revision.max(*seen);
         }
     }
-    for member in asked {
+    for member in requested {
         let seen = seen.get(member).copied().unwrap_or_default();
         if seen >= last {
             judgement.count("witnesses that saw the end", 1);

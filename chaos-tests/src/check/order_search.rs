@@ -18,7 +18,7 @@ pub type Value = u32;
 pub const ABSENT: Value = 0;
 
 /// Stands for all values that no precondition mentions.
-const UNASKED: Value = Value::MAX;
+const UNOBSERVED: Value = Value::MAX;
 
 /// An operation's precondition on the key's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub enum SearchResult {
 
 /// Searches for a linearization in at most `budget` steps. The key is initially absent.
 pub fn search(steps: &[Step], budget: &mut u64) -> SearchResult {
-    let asked: HashSet<Value> = steps
+    let observed: HashSet<Value> = steps
         .iter()
         .filter_map(|step| match step.needs {
             Precondition::Is(value) | Precondition::IsNot(value) => Some(value),
@@ -97,10 +97,10 @@ pub fn search(steps: &[Step], budget: &mut u64) -> SearchResult {
     let mut open: Vec<Step> = Vec::new();
     for step in steps {
         let leaves = step.leaves.map(|value| {
-            if asked.contains(&value) {
+            if observed.contains(&value) {
                 value
             } else {
-                UNASKED
+                UNOBSERVED
             }
         });
         let step = &Step { leaves, ..*step };

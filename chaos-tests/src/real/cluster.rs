@@ -361,7 +361,7 @@ fn ended(member: Member, recorder: &Recorder) -> String {
 
 /// Verifies that a mutant is active. A build without mutants silently ignores the request for one.
 async fn ensure_planted(member: Member, mutant: &str) -> Result<()> {
-    let (_, page) = http::ask(member, "GET", "/debug/chaos/mutants").await?;
+    let (_, page) = http::request(member, "GET", "/debug/chaos/mutants").await?;
     let page: serde_json::Value = serde_json::from_str(&page).unwrap_or_default();
     let mutants = page["mutants"].as_array();
     let in_effect = mutants.is_some_and(|mutants| {

@@ -14,13 +14,18 @@ use crate::history::Member;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends an HTTP request to a member as the observer, and returns the status and body.
-pub async fn ask(member: Member, method: &str, path: &str) -> Result<(u16, String)> {
+pub async fn request(member: Member, method: &str, path: &str) -> Result<(u16, String)> {
     let host = Party::Member(member).address().to_string();
-    ask_as(member, method, path, &host).await
+    request_with_host(member, method, path, &host).await
 }
 
-/// Like [`ask`], with a different `Host` header.
-pub async fn ask_as(member: Member, method: &str, path: &str, host: &str) -> Result<(u16, String)> {
+/// Like [`request`], with a different `Host` header.
+pub async fn request_with_host(
+    member: Member,
+    method: &str,
+    path: &str,
+    host: &str,
+) -> Result<(u16, String)> {
     send(member, method, path, &format!("Host: {host}")).await
 }
 

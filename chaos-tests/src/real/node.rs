@@ -436,8 +436,8 @@ impl Node {
     pub async fn status(&self) -> Result<pb::StatusResponse, Status> {
         let channel = self.observer.channel(self.member, ROOT);
         let mut client = MaintenanceClient::new(channel);
-        let asked = client.status(pb::StatusRequest::default());
-        match tokio::time::timeout(RESPONSE_TIMEOUT, asked).await {
+        let call = client.status(pb::StatusRequest::default());
+        match tokio::time::timeout(RESPONSE_TIMEOUT, call).await {
             Ok(response) => Ok(response?.into_inner()),
             Err(_) => Err(Status::deadline_exceeded(NO_RESPONSE)),
         }

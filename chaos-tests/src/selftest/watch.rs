@@ -32,7 +32,7 @@ mutations! {
         "a watch receives the wrong value" => another_value,
         "a watch receives the wrong previous value" => another_previous,
         "a previous value is missing" => no_previous,
-        "a previous value is sent although not requested" => unasked_previous,
+        "a previous value is sent although not requested" => unrequested_previous,
         "a progress notification overtakes events" => progress_ahead,
         "a watch receives events before it is confirmed" => |history, rng| {
             remove(history, rng, |found| found.response.created && found.served)
@@ -61,7 +61,7 @@ struct Found<'a> {
     /// The member that sent it.
     member: Member,
     /// When the watch was requested, and when the response arrived.
-    asked: Nanos,
+    requested_at: Nanos,
     at: Nanos,
 }
 
@@ -111,7 +111,7 @@ fn draw(
                     served: !with_events.is_empty(),
                     after_cancel: cancelled.is_some_and(|cancelled| cancelled < at),
                     member: begun.member,
-                    asked: begun.at,
+                    requested_at: begun.at,
                     at: steps[*at].at,
                 };
                 if wanted(&found) {
@@ -323,7 +323,7 @@ fn no_previous(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     event.map(|event| event.prev_kv = None)
 }
 
-fn unasked_previous(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+fn unrequested_previous(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let wanted = |found: &Found<'_>| has_events(found) && !found.request.prev_kv;
     change(history, rng, wanted, |response| {
         let event = &mut response.events[0];
@@ -366,7 +366,7 @@ fn not_ended(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let compactions = Compactions::of(history, false);
     let wanted = |found: &Found<'_>| {
         let start = found.request.start_revision;
-        let floor = compactions.floor(found.member, found.asked);
+        let floor = compactions.floor(found.member, found.requested_at);
         found.response.compact_revision > 0 && 0 < start && start < floor
     };
     change(history, rng, wanted, |response| {

@@ -44,7 +44,7 @@ pub trait Contended: Sized + Send + 'static {
     fn value(contender: &mut Contender<Self>) -> Bytes;
 
     /// Waits for the grant through the service.
-    fn ask(
+    fn acquire_by_service(
         contender: &mut Contender<Self>,
         session: &Session,
         manner: Behavior,
@@ -166,7 +166,7 @@ impl<P: Contended> Contender<P> {
             let by_service = self.rng.random_bool(0.6);
             let value = P::value(self);
             let attempt = if by_service {
-                P::ask(self, &session, manner, value).await
+                P::acquire_by_service(self, &session, manner, value).await
             } else {
                 self.stand(&session, manner, value).await
             };

@@ -72,7 +72,7 @@ impl Contended for Leadership {
         format!("c/{}", candidate.unique()).into()
     }
 
-    async fn ask(
+    async fn acquire_by_service(
         candidate: &mut Contender<Self>,
         session: &Session,
         manner: Behavior,

@@ -230,7 +230,7 @@ impl User {
     async fn anything(&mut self) {
         self.wander();
         match self.rng.random_range(0..100) {
-            0..35 => self.ask_after_one().await,
+            0..35 => self.query_one_ttl().await,
             35..50 => self.read_a_key().await,
             50..60 => {
                 self.client.call(pb::LeaseLeasesRequest {}).await;
@@ -239,12 +239,12 @@ impl User {
             70..78 => self.take_a_key_away().await,
             78..88 => self.add_keys_at_once().await,
             88..93 => self.grant_again().await,
-            _ => self.ask_after_what_is_gone().await,
+            _ => self.query_gone_lease().await,
         }
     }
 
     /// Queries a lease's remaining TTL, and forgets the lease once it is gone.
-    async fn ask_after_one(&mut self) {
+    async fn query_one_ttl(&mut self) {
         if self.held.is_empty() {
             return;
         }
@@ -260,7 +260,7 @@ impl User {
         }
     }
 
-    async fn ask_after_what_is_gone(&mut self) {
+    async fn query_gone_lease(&mut self) {
         let Some(id) = self.gone.choose(&mut self.rng).copied() else {
             return;
         };

@@ -55,7 +55,7 @@ impl Contended for Lock {
         Bytes::new()
     }
 
-    async fn ask(
+    async fn acquire_by_service(
         contender: &mut Contender<Self>,
         session: &Session,
         manner: Behavior,

@@ -166,7 +166,7 @@ impl Operator {
             id: place.id,
             peer_ur_ls: urls,
         };
-        self.ask(request).await;
+        self.send(request).await;
     }
 
     /// Removes a member and adds replacements until one is a voter.
@@ -209,7 +209,7 @@ impl Operator {
     async fn remove(&mut self, id: u64) -> bool {
         let mut may_be_under_way = false;
         while self.goes_on() {
-            match self.ask(pb::MemberRemoveRequest { id }).await {
+            match self.send(pb::MemberRemoveRequest { id }).await {
                 Outcome::Ok(_) => return true,
                 Outcome::Failed(error) if error.message.contains("member not found") => {
                     return true;
@@ -239,7 +239,7 @@ impl Operator {
                 is_learner,
                 is_observer: place.is_observer,
             };
-            match self.ask(request).await {
+            match self.send(request).await {
                 Outcome::Ok(Response::MemberAdd(added)) => return Some(added),
                 Outcome::Failed(error) if error.message.contains("too many learner") => {
                     is_learner = false;
@@ -269,7 +269,7 @@ impl Operator {
     async fn promote(&mut self, place: &mut Host) {
         while self.goes_on() {
             let request = pb::MemberPromoteRequest { id: place.id };
-            place.is_learner = match self.ask(request).await {
+            place.is_learner = match self.send(request).await {
                 Outcome::Ok(_) => false,
                 // An earlier attempt succeeded, but its response was lost.
                 Outcome::Failed(error) => !error.message.ends_with("promote a learner member"),
@@ -286,7 +286,7 @@ impl Operator {
     async fn list(&mut self) -> Option<Vec<pb::Member>> {
         while self.goes_on() {
             let request = pb::MemberListRequest { linearizable: true };
-            if let Outcome::Ok(Response::MemberList(list)) = self.ask(request).await {
+            if let Outcome::Ok(Response::MemberList(list)) = self.send(request).await {
                 return Some(list.members);
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -301,7 +301,7 @@ impl Operator {
     }
 
     /// Sends a request, and switches to another member if it fails.
-    async fn ask(&mut self, request: impl Into<Request>) -> Outcome {
+    async fn send(&mut self, request: impl Into<Request>) -> Outcome {
         let outcome = self.client.call(request).await;
         if !matches!(outcome, Outcome::Ok(_)) || self.rng.random_bool(0.3) {
             self.client.move_to(self.context.any_member(&mut self.rng));

@@ -62,7 +62,7 @@ struct Journal {
 }
 
 impl Journal {
-    fn asked(&self, watcher: u32, create: &pb::WatchCreateRequest) {
+    fn record_request(&self, watcher: u32, create: &pb::WatchCreateRequest) {
         self.recorder
             .add_user(CallerId::Watcher(watcher), &self.user);
         self.add(watcher, WatchEvent::Asked(create.clone()));
@@ -109,7 +109,7 @@ impl Stream {
             member: client.member(),
         };
         let (requests, receiver) = mpsc::unbounded_channel();
-        journal.asked(watcher, &create);
+        journal.record_request(watcher, &create);
         let mut watchers = Watchers {
             journal,
             awaited: VecDeque::from([watcher]),
@@ -143,13 +143,13 @@ impl Stream {
 
     /// Creates another watcher.
     pub fn watch(&mut self, watcher: u32, create: pb::WatchCreateRequest) {
-        self.watchers.journal.asked(watcher, &create);
+        self.watchers.journal.record_request(watcher, &create);
         self.watchers.awaited.push_back(watcher);
         self.send(RequestUnion::CreateRequest(create));
     }
 
     /// Requests a progress notification.
-    pub fn ask_progress(&mut self) {
+    pub fn request_progress(&mut self) {
         for watcher in self.watchers.ids.values() {
             self.watchers
                 .journal

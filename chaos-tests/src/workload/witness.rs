@@ -151,10 +151,10 @@ async fn follow(
     let Ok(mut stream) = opening.await else {
         return;
     };
-    let mut asked = false;
+    let mut progress_requested = false;
     loop {
         // A progress request gets more time, so that a busy host is not mistaken for a dead stream.
-        let call_timeout = context.call_timeout * if asked { 2 } else { 1 };
+        let call_timeout = context.call_timeout * if progress_requested { 2 } else { 1 };
         let received = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => return,
@@ -162,7 +162,7 @@ async fn follow(
         };
         match received {
             Ok(Some((_, response))) => {
-                asked = false;
+                progress_requested = false;
                 *next = response.compact_revision.max(*next);
                 if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref())
                     && last.mod_revision >= *next
@@ -176,15 +176,15 @@ async fn follow(
                 }
             }
             // A partition or power failure leaves a connection that stays silent forever.
-            Ok(None) if asked => {
+            Ok(None) if progress_requested => {
                 let silence = nanos(context.call_timeout * 3) / 1_000_000;
                 let status = format!("{SILENCE} {silence} ms");
                 stream.give_up(&Status::deadline_exceeded(status));
                 return;
             }
             Ok(None) => {
-                stream.ask_progress();
-                asked = true;
+                stream.request_progress();
+                progress_requested = true;
             }
             Err(_) => return,
         }

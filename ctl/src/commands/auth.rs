@@ -216,11 +216,12 @@ fn new_password(name: &str, interactive: bool) -> Result<String> {
         let word = line.split_whitespace().next();
         return Ok(word.unwrap_or_default().to_owned());
     }
-    let password = terminal::ask(&format!("Password of {name}: "))?;
+    let password = terminal::prompt_secret(&format!("Password of {name}: "))?;
     if password.is_empty() {
         return Err(Failure::arguments("empty password"));
     }
-    let again = terminal::ask(&format!("Type password of {name} again for confirmation: "))?;
+    let again =
+        terminal::prompt_secret(&format!("Type password of {name} again for confirmation: "))?;
     if password != again {
         return Err(Failure::arguments("given passwords are different"));
     }

@@ -282,7 +282,7 @@ impl Elect {
         };
         let election = session.election(name);
         let mut changes = election.observe();
-        let mut asked = None;
+        let mut requested = None;
         loop {
             // The order matters: a session that is no longer a candidate may have become the leader.
             let mut waiting = election.successors().await?.into_iter();
@@ -306,11 +306,11 @@ impl Elect {
                     describe_waiter(&next)
                 )));
             }
-            if let Some(leader) = leader.filter(|leader| asked != Some(leader.token)) {
+            if let Some(leader) = leader.filter(|leader| requested != Some(leader.token)) {
                 if self.force {
                     return force(context, name, leader.token, successor).await;
                 }
-                asked = session
+                requested = session
                     .mutex(name)
                     .request_release(&format!("{HAND_OVER}{successor}"))
                     .await?;

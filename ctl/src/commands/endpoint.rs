@@ -70,12 +70,12 @@ pub(super) async fn endpoints(context: &Context, cluster: bool) -> Result<Vec<St
 }
 
 async fn health(context: &Context, endpoints: Vec<String>) -> Result<()> {
-    let mut asking = JoinSet::new();
+    let mut requests = JoinSet::new();
     for (index, endpoint) in endpoints.into_iter().enumerate() {
         let client = context.client.at(&endpoint)?;
-        asking.spawn(async move { (index, health_of(client, endpoint).await) });
+        requests.spawn(async move { (index, health_of(client, endpoint).await) });
     }
-    let mut health = asking.join_all().await;
+    let mut health = requests.join_all().await;
     health.sort_by_key(|(index, _)| *index);
     let health: Vec<Health> = health.into_iter().map(|(_, health)| health).collect();
     if context.output.format() == Format::Simple {

@@ -312,7 +312,7 @@ async fn request_release(
             token.map_or_else(String::new, |token| format!(" with token {token}"))
         ))),
         1 => output::print(format!("Asked the holder of {name} to release it\n")),
-        asked => output::print(format!("Asked {asked} holders of {name} to release it\n")),
+        holders => output::print(format!("Asked {holders} holders of {name} to release it\n")),
     }
 }
 

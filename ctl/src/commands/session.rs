@@ -95,10 +95,10 @@ impl Options {
 /// Runs a request in a temporary session.
 pub async fn with_session<T>(
     context: &Context,
-    ask: impl AsyncFnOnce(&Session) -> std::result::Result<T, Error>,
+    query: impl AsyncFnOnce(&Session) -> std::result::Result<T, Error>,
 ) -> Result<T> {
     let session = Session::open(&context.client, TEMPORARY_TTL).await?;
-    let response = ask(&session).await;
+    let response = query(&session).await;
     close(context, session).await;
     Ok(response?)
 }

@@ -358,8 +358,8 @@ impl Stream {
             let response = tokio::select! {
                 response = responses.message() => response,
                 Some(()) = progress.recv() => {
-                    let ask = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
-                    let _ = requests.send(request(ask)).await;
+                    let progress_request = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
+                    let _ = requests.send(request(progress_request)).await;
                     continue;
                 }
             };

@@ -216,8 +216,8 @@ async fn a_handover_stops_the_leaders_command_before_the_successor_leads() {
         Background::with_script(&server.address, &line, script)
     };
     // The fenced write in the SIGTERM handler succeeds only while this candidate leads.
-    let ask = "trap '\"$BATONCTL\" put --fence last words; exit' TERM; echo leading; while :; do sleep 0.01; done";
-    let mut old = campaign("old", ask);
+    let leader_script = "trap '\"$BATONCTL\" put --fence last words; exit' TERM; echo leading; while :; do sleep 0.01; done";
+    let mut old = campaign("old", leader_script);
     assert_eq!(old.line().await, "leading");
     let better = campaign("better", "echo leading");
     better.wait_for_stderr("held by").await;
@@ -257,8 +257,8 @@ async fn a_holder_reports_release_requests_and_obeys_them_only_with_yield() {
     let mut keeper = hold("lock l");
     assert_eq!(keeper.line().await, "began");
     for why in ["first", "second"] {
-        let asked = server.ctl(&format!("lock release l --ask={why}")).await;
-        assert_eq!(asked.out, "Asked the holder of l to release it\n");
+        let release = server.ctl(&format!("lock release l --ask={why}")).await;
+        assert_eq!(release.out, "Asked the holder of l to release it\n");
         let report = format!("another client requested the release of the lock \"l\": {why}");
         keeper.wait_for_stderr(&report).await;
     }

@@ -405,8 +405,8 @@ on_both! {
         let (a, b) = (server.session().await, server.session().await);
         assert_eq!(b.mutex("m").request_release("deploy").await.unwrap(), None);
         let guard = a.mutex("m").lock().await.unwrap();
-        let asked = b.mutex("m").request_release("deploy").await.unwrap();
-        assert_eq!(asked, Some(guard.token()));
+        let requested = b.mutex("m").request_release("deploy").await.unwrap();
+        assert_eq!(requested, Some(guard.token()));
         assert_eq!(guard.on_revocation().await, "deploy");
         guard.release().await.unwrap();
         // A release request does not carry over to the next hold.

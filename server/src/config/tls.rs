@@ -323,7 +323,7 @@ impl Tls {
     }
 
     /// Whether a client certificate is required.
-    pub fn asks_for_certificates(&self) -> bool {
+    pub fn requests_client_certificates(&self) -> bool {
         self.authorities.is_some() || self.identifies_clients
     }
 
@@ -340,7 +340,7 @@ impl Tls {
 
     fn warn_about_unused_rules(&self, warnings: &mut Vec<String>) {
         let has_rules = self.allowed != Allowed::All || self.revocations.is_some();
-        if has_rules && !self.asks_for_certificates() {
+        if has_rules && !self.requests_client_certificates() {
             warnings.push(format!(
                 "the allowed names and revocation lists for {} certificates have no effect, because the server does not request \
                  certificates",
@@ -421,7 +421,7 @@ fn allowed(settings: &Settings, names: &str, hosts: &str) -> Result<Allowed, Str
 fn warn_about_plaintext_listeners(
     listen: &[Url],
     has_identity: bool,
-    asks_by: Option<&str>,
+    requested_by: Option<&str>,
     warnings: &mut Vec<String>,
 ) {
     for url in listen.iter().filter(|url| !url.is_encrypted()) {
@@ -430,7 +430,7 @@ fn warn_about_plaintext_listeners(
                 "{url} is not encrypted: the certificate and key files are ignored for this URL"
             ));
         }
-        if let Some(flag) = asks_by {
+        if let Some(flag) = requested_by {
             warnings.push(format!(
                 "{url} is not encrypted: {flag} is ignored for this URL"
             ));

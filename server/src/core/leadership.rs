@@ -190,7 +190,7 @@ impl Core {
     ///
     /// # Errors
     /// The member is unreachable or does not support the request.
-    pub async fn ask(
+    pub async fn call_peer(
         &self,
         member: u64,
         question: call::Question,

@@ -123,8 +123,8 @@ impl Core {
         }
     }
 
-    async fn request_change(&self, asked: Leadership, change: &Kind) -> ChangeOutcome {
-        let Leadership { term, leader, .. } = asked;
+    async fn request_change(&self, target: Leadership, change: &Kind) -> ChangeOutcome {
+        let Leadership { term, leader, .. } = target;
         if leader == self.member_id() {
             return match self.change_members_local(term, change).await {
                 Ok(reply) => ChangeOutcome::Response(reply),

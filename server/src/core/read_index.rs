@@ -90,23 +90,23 @@ impl ReadRounds {
         (handle, run)
     }
 
-    async fn ask(
+    async fn submit(
         queue: &mpsc::UnboundedSender<ReadRequest>,
-        asked: impl FnOnce(oneshot::Sender<Result<(), ReadError>>) -> ReadRequest,
+        request: impl FnOnce(oneshot::Sender<Result<(), ReadError>>) -> ReadRequest,
     ) -> Result<(), ReadError> {
         let (tx, rx) = oneshot::channel();
-        let _ = queue.send(asked(tx));
+        let _ = queue.send(request(tx));
         rx.await.unwrap_or(Err(ReadError::Stopped))
     }
 
     /// Waits until this member has applied everything that was committed before the call.
     pub async fn applied(&self) -> Result<(), ReadError> {
-        Self::ask(&self.reads, ReadRequest::Applied).await
+        Self::submit(&self.reads, ReadRequest::Applied).await
     }
 
     /// Waits until a quorum has confirmed that this member is the leader.
     pub async fn confirmed(&self) -> Result<(), ReadError> {
-        Self::ask(&self.confirmations, ReadRequest::Confirmed).await
+        Self::submit(&self.confirmations, ReadRequest::Confirmed).await
     }
 }
 
@@ -150,8 +150,8 @@ impl Rounds {
             return;
         };
         let mut waiting = Vec::new();
-        for asked in batch {
-            match asked {
+        for request in batch {
+            match request {
                 ReadRequest::Applied(tx) => waiting.push(tx),
                 ReadRequest::Confirmed(tx) => {
                     let _ = tx.send(if here {
@@ -209,7 +209,7 @@ impl Rounds {
                 slow_at = Instant::now() + SLOW;
             }
             // All requests in the batch predate the next attempt too, so it can serve them.
-            batch.retain(|asked| !asked.tx().is_closed());
+            batch.retain(|request| !request.tx().is_closed());
             if batch.is_empty() {
                 return None;
             }

@@ -354,7 +354,7 @@ impl Acceptor {
         cluster_has_served: bool,
     ) {
         let id = call.id;
-        let asker = |term| ReadRequester {
+        let requester = |term| ReadRequester {
             id: member.id,
             term,
         };
@@ -362,7 +362,7 @@ impl Acceptor {
             // Most calls are proposals, so larger futures are boxed.
             Some(call::Question::Propose(_)) => self.propose(call, &member, serial).await,
             Some(call::Question::ReadIndex(read)) => {
-                Box::pin(self.read_index(asker(read.term))).await
+                Box::pin(self.read_index(requester(read.term))).await
             }
             Some(call::Question::Settle(settle)) => {
                 let mut settled = member.settled.write().await;
@@ -374,21 +374,21 @@ impl Acceptor {
                 }
             }
             Some(call::Question::LeaseRenew(renew)) => {
-                Box::pin(self.renew(renew, asker(renew.term))).await
+                Box::pin(self.renew(renew, requester(renew.term))).await
             }
             Some(call::Question::LeaseRemaining(remaining)) => {
                 let id = remaining.id;
                 self.remaining(id).await
             }
-            Some(call::Question::DataHash(asked)) => self.data_hash(asked.revision).await,
-            Some(call::Question::RunningHash(asked)) => {
-                Box::pin(self.state_hash(monitor::Kind::Running, asked.index)).await
+            Some(call::Question::DataHash(query)) => self.data_hash(query.revision).await,
+            Some(call::Question::RunningHash(query)) => {
+                Box::pin(self.state_hash(monitor::Kind::Running, query.index)).await
             }
-            Some(call::Question::StateDigest(asked)) => {
-                Box::pin(self.state_hash(monitor::Kind::Digest, asked.index)).await
+            Some(call::Question::StateDigest(query)) => {
+                Box::pin(self.state_hash(monitor::Kind::Digest, query.index)).await
             }
-            Some(call::Question::TookPart(asked)) => {
-                pausable(async { self.took_part(asked.member_id) }).await
+            Some(call::Question::TookPart(query)) => {
+                pausable(async { self.took_part(query.member_id) }).await
             }
             Some(call::Question::ChangeMembers(request)) => {
                 match Box::pin(pausable(self.change_members(request))).await {
@@ -406,7 +406,7 @@ impl Acceptor {
                 refused::Reason::Unavailable,
                 "this member is out of service",
             ),
-            Some(call::Question::Health(asked)) if asked.detailed => {
+            Some(call::Question::Health(query)) if query.detailed => {
                 reply::Answer::Health(Box::pin(self.core.detailed_health_report()).await)
             }
             Some(call::Question::Health(_)) => reply::Answer::Health(self.core.health_report()),
@@ -447,9 +447,9 @@ impl Acceptor {
         })
     }
 
-    async fn read_index(&self, asker: ReadRequester) -> reply::Answer {
+    async fn read_index(&self, requester: ReadRequester) -> reply::Answer {
         let shared = &self.core.shared;
-        let index = shared.raft.read_index(&shared.peers, Some(asker)).await;
+        let index = shared.raft.read_index(&shared.peers, Some(requester)).await;
         reach(Point::ReadIndexAnswer).await;
         match index {
             Some(id) => reply::Answer::ReadIndex(ReadIndexResponse {
@@ -540,9 +540,13 @@ impl Acceptor {
         }
     }
 
-    async fn renew(&self, request: &LeaseRenewRequest, asker: ReadRequester) -> reply::Answer {
+    async fn renew(&self, request: &LeaseRenewRequest, requester: ReadRequester) -> reply::Answer {
         let ids = [&[request.id][..], &request.more_ids[..]].concat();
-        match self.core.renew_local(&self.lessor, &ids, Some(asker)).await {
+        match self
+            .core
+            .renew_local(&self.lessor, &ids, Some(requester))
+            .await
+        {
             Some(mut ttls) => reply::Answer::LeaseRenew(LeaseRenewResponse {
                 ttl: ttls.remove(0),
                 more_ttls: ttls,

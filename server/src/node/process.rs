@@ -328,7 +328,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     // Startup may wait for peers indefinitely, so a signal must be able to interrupt it.
     let mut member = tokio::select! {
         started = boot::start(config, peers, threads.runtimes().next(), fatal(process)) => started?,
-        _ = stop_requested.wait_for(|asked| *asked) => return Ok(Exit::Stop),
+        _ = stop_requested.wait_for(|requested| *requested) => return Ok(Exit::Stop),
     };
     let core = member.node.core().clone();
     let mut differs = core.divergence();
@@ -492,7 +492,7 @@ async fn end(
     differs: &mut watch::Receiver<bool>,
 ) -> Exit {
     tokio::select! {
-        _ = stop_requested.wait_for(|asked| *asked) => Exit::Stop,
+        _ = stop_requested.wait_for(|requested| *requested) => Exit::Stop,
         rejoins = core.until_removed() => {
             if rejoins && mark_removed(config) {
                 return Exit::Restart;
@@ -533,12 +533,12 @@ fn fatal(process: &Process) -> Arc<dyn Fn(String) + Send + Sync> {
 ///
 /// Runs outside the core thread, so that it works even if the core hangs.
 fn watch_signals(threads: &Threads, process: &Process) -> watch::Receiver<bool> {
-    let (asked, stop_requested) = watch::channel(false);
+    let (requested, stop_requested) = watch::channel(false);
     if let Some(dev) = process.dev.clone() {
-        let asked = asked.clone();
+        let requested = requested.clone();
         threads.runtimes().next().spawn(async move {
             dev.until_orphaned().await;
-            asked.send_replace(true);
+            requested.send_replace(true);
         });
     }
     let process = process.clone();
@@ -558,7 +558,7 @@ fn watch_signals(threads: &Threads, process: &Process) -> watch::Receiver<bool> 
                 _ = terminate.recv() => "SIGTERM",
                 _ = interrupt.recv() => "SIGINT",
             };
-            if asked.send_replace(true) {
+            if requested.send_replace(true) {
                 tracing::warn!(
                     signal = name,
                     "received a second signal; exiting immediately"

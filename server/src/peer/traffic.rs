@@ -73,8 +73,8 @@ impl Link {
         self.disconnected.increment(1);
     }
 
-    pub(super) fn record_round_trip(&self, asked: Instant) {
-        self.round_trip.record(asked.elapsed());
+    pub(super) fn record_round_trip(&self, sent_at: Instant) {
+        self.round_trip.record(sent_at.elapsed());
     }
 }
 

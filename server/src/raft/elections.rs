@@ -207,14 +207,14 @@ impl Raft {
         let vote = Vote::new(Term(term), self.member_id);
         let request = vote_request_to_proto(&VoteRequest::new(vote, self.last_log_id()));
         let others = membership.voter_ids().filter(|id| *id != self.member_id);
-        let ask = |id| async move {
+        let request_vote = |id| async move {
             let question = call::Question::PreVote(request);
             match peers.call(id, Purpose::Heartbeats, question).await {
                 Ok(reply::Answer::Vote(response)) => (id, vote_response(&response)),
                 _ => (id, None),
             }
         };
-        others.map(ask).collect()
+        others.map(request_vote).collect()
     }
 
     pub(super) fn membership(&self) -> Arc<StoredMembership> {

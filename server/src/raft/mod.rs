@@ -411,8 +411,8 @@ impl Raft {
             to,
             last_log_id: self.last_log_id().map(types::log_id_to_proto),
         });
-        let asked = peers.call(to, Purpose::Heartbeats, question);
-        match tokio::time::timeout(timeout, asked).await {
+        let pending = peers.call(to, Purpose::Heartbeats, question);
+        match tokio::time::timeout(timeout, pending).await {
             Ok(Ok(reply::Answer::Transfer(response))) if response.refused.is_empty() => Ok(guard),
             Ok(Ok(reply::Answer::Transfer(response))) => {
                 Err(TransferFailure::Refused(response.refused))
@@ -632,12 +632,12 @@ impl Raft {
         let timers = Arc::clone(&self.timers);
         // The `skipped_replies` flags of the pending requests. openraft responds in request order.
         let skipped_replies = Arc::new(Mutex::new(VecDeque::new()));
-        let asked = Arc::clone(&skipped_replies);
+        let pending = Arc::clone(&skipped_replies);
         let requests = tokio_stream::StreamExt::map_while(rx, move |frame| match frame.kind {
             Some(frame::Kind::Append(request)) => {
                 let skips_reply = request.unanswered;
                 let request = append(request)?;
-                asked.lock().push_back(skips_reply);
+                pending.lock().push_back(skips_reply);
                 timers.record_leader_contact(request.vote.leader_id.term.0);
                 Some(request)
             }

@@ -159,7 +159,7 @@ fn unexpected() -> RPCError<TypeConfig> {
 }
 
 impl Connection {
-    async fn ask(
+    async fn call_peer(
         &self,
         question: call::Question,
         option: &RPCOption,
@@ -187,7 +187,9 @@ impl Connection {
             return Err(unreachable("this leader has lost quorum"));
         }
         let question = call::Question::Append(append_to_proto(request));
-        let reply = self.ask(question, option, RPCTypes::AppendEntries).await;
+        let reply = self
+            .call_peer(question, option, RPCTypes::AppendEntries)
+            .await;
         if reply.is_err() {
             counter!("etcd_server_heartbeat_send_failures_total").increment(1);
         }
@@ -443,7 +445,7 @@ impl NetVote<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse, RPCError<TypeConfig>> {
         let question = call::Question::Vote(vote_request_to_proto(&rpc));
-        match self.ask(question, &option, RPCTypes::Vote).await? {
+        match self.call_peer(question, &option, RPCTypes::Vote).await? {
             reply::Answer::Vote(response) => vote_response(&response).ok_or_else(unexpected),
             _ => Err(unexpected()),
         }

@@ -133,7 +133,7 @@ impl Loader<'_> {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(self.settings.versions)
             .map_err(|error| error.to_string())?;
-        let builder = if self.settings.asks_for_certificates() {
+        let builder = if self.settings.requests_client_certificates() {
             let roots = self.authorities()?;
             if roots.is_empty() {
                 return Err(

@@ -75,9 +75,9 @@ pub(crate) struct RetryableRequest {
     /// The ID with the hash of its user, or `None` for an anonymous request.
     scoped_id: Option<Bytes>,
     /// Hash of the request and its user.
-    asked: u32,
+    checksum: u32,
     /// Hash of the request alone.
-    asked_anonymously: u32,
+    anonymous_checksum: u32,
     rules: DedupRules,
     /// The note, if the request is part of a call.
     note: Option<Bytes>,
@@ -87,21 +87,21 @@ impl RetryableRequest {
     pub fn of(command: &Command) -> Option<Self> {
         let caller = command.caller.as_ref()?;
         Self::by(caller, DedupRules::of(command), || {
-            let asked = Command {
+            let checksum = Command {
                 op: command.op.clone(),
                 ..Command::default()
             };
-            crc32c::crc32c(&asked.encode_to_vec())
+            crc32c::crc32c(&checksum.encode_to_vec())
         })
     }
 
-    /// `asked` hashes the request. It is not used for calls, which carry their own hash.
-    pub fn by(caller: &Caller, rules: DedupRules, asked: impl FnOnce() -> u32) -> Option<Self> {
+    /// `checksum` hashes the request. It is not used for calls, which carry their own hash.
+    pub fn by(caller: &Caller, rules: DedupRules, checksum: impl FnOnce() -> u32) -> Option<Self> {
         if caller.retry_id.is_empty() {
             return None;
         }
         let call = caller.call.as_ref();
-        let asked = call.map_or_else(asked, |call| call.asked);
+        let checksum = call.map_or_else(checksum, |call| call.asked);
         let scoped_id = (!caller.user.is_empty()).then(|| {
             let user = xxh3_64(caller.user.as_bytes()).to_be_bytes();
             [&caller.retry_id, SCOPE_SEPARATOR, &user].concat().into()
@@ -109,9 +109,9 @@ impl RetryableRequest {
         Some(Self {
             retry_id: caller.retry_id.clone(),
             scoped_id,
-            asked_anonymously: asked,
+            anonymous_checksum: checksum,
             rules,
-            asked: crc32c::crc32c_append(asked, caller.user.as_bytes()),
+            checksum: crc32c::crc32c_append(checksum, caller.user.as_bytes()),
             note: call.map(|call| call.note.clone()),
         })
     }
@@ -132,7 +132,7 @@ impl DedupTable {
         let id = &request.retry_id;
         let stored = match &request.scoped_id {
             Some(scoped) => self.stored(scoped).or_else(|| {
-                let own = [request.asked, request.asked_anonymously];
+                let own = [request.checksum, request.anonymous_checksum];
                 self.stored(id)
                     .filter(|it| request.rules == DedupRules::Shared || own.contains(&it.asked))
             }),
@@ -142,7 +142,7 @@ impl DedupTable {
                 self.stored(next.starts_with(&prefix).then_some(next)?)
             }),
         };
-        let is_evicted = |id: &Bytes| self.evicted.contains(fingerprint(id, request.asked));
+        let is_evicted = |id: &Bytes| self.evicted.contains(fingerprint(id, request.checksum));
         if stored.is_none() && request.scoped_id.iter().chain([id]).any(is_evicted) {
             return Err(ApplyError::ResponseEvicted);
         }
@@ -161,7 +161,7 @@ impl DedupTable {
         let Some(stored) = self.earlier(&call)? else {
             return Ok(None);
         };
-        if stored.asked != call.asked || call.note.is_none() {
+        if stored.asked != call.checksum || call.note.is_none() {
             return Err(ApplyError::RetryDiffers);
         }
         Ok(Some(Remembered {
@@ -177,7 +177,7 @@ impl DedupTable {
         let stored = self.earlier(request).transpose()?;
         let revision = stored.as_ref().map_or(0, |stored| stored.revision);
         let outcome = stored.and_then(|stored| match stored.answer {
-            _ if stored.asked != request.asked || request.note.is_some() => {
+            _ if stored.asked != request.checksum || request.note.is_some() => {
                 Err(ApplyError::RetryDiffers)
             }
             None => Err(ApplyError::ResponseTooLong),
@@ -223,7 +223,7 @@ impl DedupTable {
         };
         let mut stored = StoredAnswer {
             retry_id: request.retry_id,
-            asked: request.asked,
+            asked: request.checksum,
             revision,
             answer,
             note: request.note,
@@ -297,8 +297,8 @@ impl DedupTable {
     }
 }
 
-fn fingerprint(id: &[u8], asked: u32) -> u64 {
-    xxh3_64_with_seed(id, asked.into())
+fn fingerprint(id: &[u8], checksum: u32) -> u64 {
+    xxh3_64_with_seed(id, checksum.into())
 }
 
 fn response(response: Answer) -> Response {
@@ -326,8 +326,8 @@ mod tests {
         let named = |name: &'static str| RetryableRequest {
             retry_id: name.into(),
             scoped_id: None,
-            asked: 0,
-            asked_anonymously: 0,
+            checksum: 0,
+            anonymous_checksum: 0,
             rules: DedupRules::Shared,
             note: None,
         };

@@ -105,25 +105,26 @@ pub(crate) fn settled_by_creation(
 }
 
 fn holds_for(compare: &Compare, pair: Option<Visible<'_>>, archive: &dyn Archive) -> bool {
-    let number =
-        |stored: Option<i64>, asked: Option<i64>| stored.unwrap_or(0).cmp(&asked.unwrap_or(0));
+    let number = |stored: Option<i64>, expected: Option<i64>| {
+        stored.unwrap_or(0).cmp(&expected.unwrap_or(0))
+    };
     let change = pair.map(|(change, _)| change);
     // An operand that does not match the compare target is treated as unset.
-    let asked = compare.target_union.as_ref();
+    let expected = compare.target_union.as_ref();
     let ordering = match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Value) => {
             // Every value comparison on a missing key is false, even `!=`.
             let Some(pair) = pair else { return false };
-            let asked = match asked {
-                Some(TargetUnion::Value(asked)) => &asked[..],
+            let expected = match expected {
+                Some(TargetUnion::Value(expected)) => &expected[..],
                 _ => &[],
             };
-            with_value(pair, archive, |value| value.cmp(asked))
+            with_value(pair, archive, |value| value.cmp(expected))
         }
         Ok(CompareTarget::Version) => number(
             change.map(|change| change.version),
-            asked.and_then(|asked| {
-                if let TargetUnion::Version(n) = asked {
+            expected.and_then(|expected| {
+                if let TargetUnion::Version(n) = expected {
                     Some(*n)
                 } else {
                     None
@@ -132,8 +133,8 @@ fn holds_for(compare: &Compare, pair: Option<Visible<'_>>, archive: &dyn Archive
         ),
         Ok(CompareTarget::Create) => number(
             change.map(|change| change.create_revision),
-            asked.and_then(|asked| {
-                if let TargetUnion::CreateRevision(n) = asked {
+            expected.and_then(|expected| {
+                if let TargetUnion::CreateRevision(n) = expected {
                     Some(*n)
                 } else {
                     None
@@ -145,8 +146,8 @@ fn holds_for(compare: &Compare, pair: Option<Visible<'_>>, archive: &dyn Archive
         }
         Ok(CompareTarget::Mod) => number(
             change.map(|change| change.main),
-            asked.and_then(|asked| {
-                if let TargetUnion::ModRevision(n) = asked {
+            expected.and_then(|expected| {
+                if let TargetUnion::ModRevision(n) = expected {
                     Some(*n)
                 } else {
                     None
@@ -155,8 +156,8 @@ fn holds_for(compare: &Compare, pair: Option<Visible<'_>>, archive: &dyn Archive
         ),
         Ok(CompareTarget::Lease) => number(
             change.map(|change| change.lease),
-            asked.and_then(|asked| {
-                if let TargetUnion::Lease(n) = asked {
+            expected.and_then(|expected| {
+                if let TargetUnion::Lease(n) = expected {
                     Some(*n)
                 } else {
                     None

@@ -357,10 +357,10 @@ async fn a_holder_does_not_receive_release_requests_for_an_earlier_hold() {
     for reason in ["first", "second"] {
         let mut holder = Call::holding(client, request.clone()).await;
         ask_to_release(client, "job", reason).await;
-        let Event::ReleaseRequested(asked) = holder.event().await else {
+        let Event::ReleaseRequested(release_request) = holder.event().await else {
             panic!("expected a release request");
         };
-        assert_eq!(asked.reason, reason);
+        assert_eq!(release_request.reason, reason);
         drop(holder);
         until_queue_len(client, "job", 0).await;
     }
@@ -586,10 +586,10 @@ async fn a_holder_receives_release_requests_and_can_proclaim_a_value() {
     let mut holder = Call::of(client, request).await;
     let fencing_token = holder.held().await.fencing_token;
     assert_eq!(ask_to_release(client, "job", "a release").await.asked, 1);
-    let Event::ReleaseRequested(asked) = holder.event().await else {
+    let Event::ReleaseRequested(release_request) = holder.event().await else {
         panic!("expected a release request");
     };
-    assert_eq!(asked.reason, "a release");
+    assert_eq!(release_request.reason, "a release");
     let proclaim = ProclaimRequest {
         of: Some(proclaim_request::Of::Lock("job".to_owned())),
         fencing_token,

@@ -412,7 +412,7 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
         .await
         .expect("a stream");
     let requests = stream.requests.clone();
-    let asking = tokio::spawn(async move {
+    let request_task = tokio::spawn(async move {
         for _ in 1..WATCHERS {
             requests
                 .send(create_request(create()))
@@ -423,7 +423,7 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
     for _ in 0..WATCHERS {
         assert!(next_response(&mut stream).await.created);
     }
-    asking.await.expect("all requests are sent");
+    request_task.await.expect("all requests are sent");
     let put = requests::put("watched");
     client.kv().put(put).await.expect("put");
     let mut reached = BTreeSet::new();

@@ -352,8 +352,8 @@ async fn a_release_request_reaches_the_holder_but_not_the_sessions_next_hold() {
     session.waits(lock(2, "a")).await;
     for (id, why) in [(1, "first"), (2, "second")] {
         ask_to_release(client, "a", why).await;
-        let asked = watch.until(id, |it| it.release_requested.is_some()).await;
-        assert_eq!(asked.release_requested.expect("a request").reason, why);
+        let request = watch.until(id, |it| it.release_requested.is_some()).await;
+        assert_eq!(request.release_requested.expect("a request").reason, why);
         session.release(id).await;
     }
 }

@@ -107,7 +107,7 @@ fn with_v2(program: Program) -> Program {
     program.flag("--enable-v2")
 }
 
-async fn ask(member: &Member, sent: &Sent) -> Page {
+async fn send_row(member: &Member, sent: &Sent) -> Page {
     let mut headers = format!("Content-Length: {}\r\n", sent.body.len());
     headers += match sent.is_form {
         true => "Content-Type: application/x-www-form-urlencoded\r\n",
@@ -183,7 +183,7 @@ fn index_of(page: &Page) -> Option<&str> {
 }
 
 async fn compare(ours: &Member, theirs: &Member, sent: &Sent) {
-    let (ours, theirs) = tokio::join!(ask(ours, sent), ask(theirs, sent));
+    let (ours, theirs) = tokio::join!(send_row(ours, sent), send_row(theirs, sent));
     let what = format!("{} {} {}", sent.method, sent.target, sent.body);
     assert_eq!(comparable(&ours.body), comparable(&theirs.body), "{what}");
     assert_eq!(ours.status, theirs.status, "{what}");
@@ -243,7 +243,7 @@ async fn v2_responses_match_etcd() {
     for mut row in rows().into_iter().take_while(|row| row.times == 1) {
         lengthen_ttl(&mut row.sent);
         for member in [ours, theirs] {
-            while row.pause > 0 && ask(member, &row.sent).await.status != 404 {
+            while row.pause > 0 && send_row(member, &row.sent).await.status != 404 {
                 poll_again().await;
             }
         }
@@ -277,8 +277,8 @@ async fn v2_responses_match_etcd() {
             headers += &format!("Authorization: Basic {}\r\n", base64(user));
         }
         let path = format!("/v2/{target}");
-        let ask = |member| send(member, method, &path, &headers, body);
-        let (ours, theirs) = tokio::join!(ask(ours), ask(theirs));
+        let send_to = |member| send(member, method, &path, &headers, body);
+        let (ours, theirs) = tokio::join!(send_to(ours), send_to(theirs));
         let what = format!("{user} {method} {target} {body}");
         assert_eq!(ours.status, theirs.status, "{what}: {ours:?}");
         // etcd uses a different number of writes for its users, so key indexes differ.
@@ -356,8 +356,11 @@ async fn v2_keys_are_replicated_and_survive_a_restart() {
         is_form: true,
     };
     let expiring = Watch::begin(&cluster.members[1], "/v2/keys/b?wait=true&waitIndex=6").await;
-    assert_eq!(ask(&cluster.members[0], &put("a")).await.status, 201);
-    assert_eq!(ask(&cluster.members[1], &put("b?ttl=0")).await.status, 201);
+    assert_eq!(send_row(&cluster.members[0], &put("a")).await.status, 201);
+    assert_eq!(
+        send_row(&cluster.members[1], &put("b?ttl=0")).await.status,
+        201
+    );
     let expired = expiring.events(1).await.remove(0);
     assert!(
         expired.starts_with("{\"action\":\"expire\",\"node\":{\"key\":\"/b\""),

@@ -58,7 +58,7 @@ async fn a_progress_response_follows_the_events_that_it_covers() {
     }
     let mut stream = Stream::of_everything(&client, 2).await.expect("a stream");
     let mut delivered = 0;
-    let ask = pb::WatchRequest {
+    let progress_request = pb::WatchRequest {
         request_union: Some(pb::watch_request::RequestUnion::ProgressRequest(
             pb::WatchProgressRequest {},
         )),
@@ -67,7 +67,7 @@ async fn a_progress_response_follows_the_events_that_it_covers() {
         // Keep requesting progress, because the server ignores the request while the watcher is behind.
         stream
             .requests
-            .try_send(ask.clone())
+            .try_send(progress_request.clone())
             .expect("the stream takes requests");
         let response = next_response(&mut stream).await;
         if let Some(event) = response.events.last() {

@@ -151,7 +151,7 @@ async fn request_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
             .expect("the member is running");
         node.acceptor().clone()
     };
-    let (ask, asked) = mpsc::channel(1);
+    let (request_tx, request_rx) = mpsc::channel(1);
     let (reply_tx, mut responses) = mpsc::channel(1);
     let hello = Hello {
         cluster_id: CLUSTER_ID,
@@ -164,7 +164,7 @@ async fn request_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
     };
     let stream = PeerStream {
         tx: reply_tx,
-        rx: ReceiverStream::new(asked).boxed(),
+        rx: ReceiverStream::new(request_rx).boxed(),
     };
     acceptor.accept(hello, stream).expect("a stream");
     let (term, index) = (98, 1000);
@@ -178,7 +178,10 @@ async fn request_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
         question: Some(question),
     };
     let kind = Some(frame::Kind::Call(call));
-    ask.send(Frame { kind }).await.expect("the stream is open");
+    request_tx
+        .send(Frame { kind })
+        .await
+        .expect("the stream is open");
     match responses.recv().await.and_then(|frame| frame.kind) {
         Some(frame::Kind::Reply(reply)) => {
             matches!(reply.answer, Some(reply::Answer::Vote(vote)) if vote.granted)

@@ -41,7 +41,7 @@ impl Quick {
         plans.retain(|plan| plan.name.contains(&only));
         ensure!(!plans.is_empty(), "--only {only:?} matches no run name");
         let mut outcome = match is_whole {
-            true => series.ask(&["selftest", "--seeds", "10"])?,
+            true => series.run_subcommand(&["selftest", "--seeds", "10"])?,
             false => Outcome::Valid,
         };
         if is_whole && self.sim_seeds > 0 && !interrupt::is_requested() {
@@ -51,7 +51,7 @@ impl Quick {
             let simulated = [
                 "sim", "--twice", "--seeds", &seeds, "--from", &from, "--out", &out,
             ];
-            let simulated = series.ask(&simulated)?;
+            let simulated = series.run_subcommand(&simulated)?;
             outcome = outcome.max(simulated);
         }
         for plan in plans.iter().take_while(|_| !interrupt::is_requested()) {

@@ -187,7 +187,7 @@ impl Series {
 
     /// Runs a subcommand and interprets its exit code as an outcome. Prints the last line of its output, or all of it if the
     /// outcome is not valid.
-    pub fn ask(&mut self, arguments: &[&str]) -> Result<Outcome> {
+    pub fn run_subcommand(&mut self, arguments: &[&str]) -> Result<Outcome> {
         println!("chaos {}", arguments.join(" "));
         let output = self.out.join(arguments[0]).with_extension("txt");
         let mut part = Command::new(std::env::current_exe()?);

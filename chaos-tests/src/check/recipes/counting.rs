@@ -39,10 +39,10 @@ fn sums(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
                 _ => None,
             })
     };
-    let mut asked: Vec<Nanos> = added().map(|(recipe_op, _)| recipe_op.asked).collect();
+    let mut started_at: Vec<Nanos> = added().map(|(recipe_op, _)| recipe_op.asked).collect();
     let known = added().filter(|(_, sum)| sum.is_some());
     let mut told: Vec<Nanos> = known.map(|(recipe_op, _)| recipe_op.told).collect();
-    asked.sort_unstable();
+    started_at.sort_unstable();
     told.sort_unstable();
     let mut seen = BTreeSet::new();
     for recipe_op in recipe_ops {
@@ -53,7 +53,7 @@ fn sums(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         };
         judgement.count("sums", 1);
         let least = told.partition_point(|told| *told < recipe_op.asked) + own;
-        let most = asked.partition_point(|asked| *asked < recipe_op.told);
+        let most = started_at.partition_point(|started_at| *started_at < recipe_op.told);
         let sum = usize::try_from(sum).unwrap_or(0);
         if !(least..=most).contains(&sum) {
             let what = format!("got the counter value {sum}, expected {least} to {most}");
@@ -143,8 +143,8 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn recipe_op(asked: Nanos, told: Nanos, what: RecipeEvent) -> RecipeOp {
-        planted::recipe_op("a", [asked, told, told], what)
+    fn recipe_op(started_at: Nanos, told: Nanos, what: RecipeEvent) -> RecipeOp {
+        planted::recipe_op("a", [started_at, told, told], what)
     }
 
     fn wrong(recipe_ops: Vec<RecipeOp>) -> usize {
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn detects_lost_update() {
         let twice = [(1, 5), (2, 6)]
-            .map(|(asked, told)| recipe_op(asked, told, RecipeEvent::Added(Some(1))));
+            .map(|(started_at, told)| recipe_op(started_at, told, RecipeEvent::Added(Some(1))));
         assert_eq!(wrong(twice.into()), 1);
     }
 

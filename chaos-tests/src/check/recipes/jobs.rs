@@ -189,8 +189,8 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn recipe_op(name: &str, asked: Nanos, what: RecipeEvent) -> RecipeOp {
-        planted::recipe_op(name, [asked, asked + 1, asked + 1], what)
+    fn recipe_op(name: &str, started_at: Nanos, what: RecipeEvent) -> RecipeOp {
+        planted::recipe_op(name, [started_at, started_at + 1, started_at + 1], what)
     }
 
     fn held() -> RecipeEvent {

@@ -114,16 +114,23 @@ mod tests {
 
     fn wrong(recipe_ops: impl IntoIterator<Item = (Nanos, Nanos, RecipeEvent)>) -> usize {
         let recipe_ops = recipe_ops.into_iter();
-        let recipe_ops = recipe_ops
-            .map(|(asked, told, what)| planted::recipe_op("a", [asked, told, told], what));
+        let recipe_ops = recipe_ops.map(|(started_at, told, what)| {
+            planted::recipe_op("a", [started_at, told, told], what)
+        });
         planted::violations(judge, recipe_ops.collect())
     }
 
     #[test]
     fn detects_excess_permits_unless_possibly_granted_earlier() {
         let most = Nanos::from(BURST) + 1;
-        let at_once = |permits, asked: Nanos| {
-            wrong((0..permits).map(|at| (asked + at, 2 * INTERVAL + at, RecipeEvent::Permitted(1))))
+        let at_once = |permits, started_at: Nanos| {
+            wrong((0..permits).map(|at| {
+                (
+                    started_at + at,
+                    2 * INTERVAL + at,
+                    RecipeEvent::Permitted(1),
+                )
+            }))
         };
         assert_eq!(at_once(most, 2 * INTERVAL - 9), 0);
         assert_eq!(at_once(most + 1, 2 * INTERVAL - 9), 1);

@@ -109,9 +109,9 @@ fn limit(recipe_ops: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
             _ => None,
         });
     let all: Vec<(Nanos, Nanos, u32)> = set.chain([first]).collect();
-    let stood = all.iter().filter(|(asked, told, _)| {
+    let stood = all.iter().filter(|(started_at, told, _)| {
         // Unless another change definitely superseded it before that time.
-        *asked <= to
+        *started_at <= to
             && !all
                 .iter()
                 .any(|(later, done, _)| later > told && *done < from)
@@ -149,13 +149,13 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn recipe_op(asked: Nanos, told: Nanos, until: Nanos, what: RecipeEvent) -> RecipeOp {
-        planted::recipe_op("a", [asked, told, until], what)
+    fn recipe_op(started_at: Nanos, told: Nanos, until: Nanos, what: RecipeEvent) -> RecipeOp {
+        planted::recipe_op("a", [started_at, told, until], what)
     }
 
-    fn held(asked: Nanos, told: Nanos, until: Nanos, share: Share) -> RecipeOp {
+    fn held(started_at: Nanos, told: Nanos, until: Nanos, share: Share) -> RecipeOp {
         let token = i64::try_from(told).unwrap();
-        recipe_op(asked, told, until, RecipeEvent::Held { share, token })
+        recipe_op(started_at, told, until, RecipeEvent::Held { share, token })
     }
 
     /// Returns the violations in the operations on one name.
@@ -180,7 +180,7 @@ mod tests {
     fn permits_are_checked_against_the_highest_possible_limit() {
         let two = Share::Permits(2);
         let both = |limit: RecipeOp| wrong(&[held(1, 2, 90, two), held(30, 40, 50, two), limit]);
-        let limit = |asked, told| recipe_op(asked, told, told, RecipeEvent::Limit(5));
+        let limit = |started_at, told| recipe_op(started_at, told, told, RecipeEvent::Limit(5));
         // The limit is set before the second client's request, at an unknown time, during its wait, and after its response.
         assert_eq!(both(limit(10, 20)), 0);
         assert_eq!(both(limit(10, Nanos::MAX)), 0);

@@ -158,7 +158,7 @@ impl Judge<'_> {
             };
             let floor = self
                 .compactions
-                .floor(subscription.member, subscription.asked);
+                .floor(subscription.member, subscription.requested_at);
             let below = 0 < subscription.request.start_revision
                 && subscription.request.start_revision < floor;
             if below && !message.head.canceled && !message.after_cancel {
@@ -491,7 +491,7 @@ impl Judge<'_> {
         let end = subscription.cancelled.unwrap_or(self.end);
         let Some(due) = end
             .checked_sub(DELAY_MAX)
-            .filter(|due| subscription.asked < *due)
+            .filter(|due| subscription.requested_at < *due)
         else {
             return Ok(());
         };
@@ -536,7 +536,7 @@ impl Judge<'_> {
         let heard = subscription
             .messages
             .last()
-            .map_or(subscription.asked, |last| last.at);
+            .map_or(subscription.requested_at, |last| last.at);
         let due = end.saturating_sub(SILENCE_MAX);
         if watch.from.is_none() || due < heard || self.is_kept_silent(subscription, heard, end) {
             return Ok(());

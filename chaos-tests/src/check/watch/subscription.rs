@@ -16,7 +16,7 @@ pub struct Subscription<'a> {
     /// The member.
     pub member: Member,
     /// Time of the create request.
-    pub asked: Nanos,
+    pub requested_at: Nanos,
     /// The create request.
     pub request: &'a pb::WatchCreateRequest,
     /// Whether the watcher had an earlier subscription.
@@ -94,7 +94,7 @@ pub fn sort(history: &History) -> Subscriptions<'_> {
             sorted.subscriptions.push(Subscription {
                 watcher: step.watcher,
                 member: step.member,
-                asked: step.at,
+                requested_at: step.at,
                 request,
                 resumed: before.is_some(),
                 messages: Vec::new(),

@@ -16,14 +16,14 @@ const SECOND: Nanos = 1_000_000_000;
 
 #[test]
 fn a_watch_may_be_told_in_fragments_if_it_asked_for_them() {
-    let mut asked = BTreeMap::new();
+    let mut requested = BTreeMap::new();
     let mut history = KEYS.history.clone();
     for mut step in std::mem::take(&mut history.watches) {
         if let WatchEvent::Asked(request) = &step.step {
-            asked.insert(step.watcher, request.fragment);
+            requested.insert(step.watcher, request.fragment);
         }
         if let WatchEvent::Received(response) = &mut step.step
-            && asked[&step.watcher]
+            && requested[&step.watcher]
             && response.events.len() > 1
         {
             let mut first = response.clone();

@@ -70,8 +70,8 @@ pub(super) async fn defragment(injection: &mut Injection, target: Target) -> Fau
     let mut done = Vec::new();
     for member in targets {
         let mut client = client(injection, member);
-        let asked = client.call_within(pb::DefragmentRequest {}, DEFRAGMENT_TIMEOUT);
-        if let Outcome::Ok(_) = asked.await {
+        let call = client.call_within(pb::DefragmentRequest {}, DEFRAGMENT_TIMEOUT);
+        if let Outcome::Ok(_) = call.await {
             done.push(member);
         }
     }
@@ -167,10 +167,10 @@ async fn request_to_lead(
     injection: &Injection,
     successor: Member,
 ) -> FaultResult<pb::MoveLeaderRequest> {
-    let asked = client(injection, successor)
+    let call = client(injection, successor)
         .call(pb::StatusRequest::default())
         .await;
-    let Outcome::Ok(Response::Status(status)) = asked else {
+    let Outcome::Ok(Response::Status(status)) = call else {
         return idle(format!("m{successor} does not respond"));
     };
     Ok(pb::MoveLeaderRequest {

@@ -160,7 +160,7 @@ fn say(found: &[Option<f64>]) -> String {
 async fn ahead(node: &Node) -> anyhow::Result<f64> {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let host = format!("clock-{}.invalid", NEXT.fetch_add(1, Ordering::Relaxed));
-    http::ask_as(node.member, "GET", "/version", &host).await?;
+    http::request_with_host(node.member, "GET", "/version", &host).await?;
     let began = Instant::now();
     loop {
         let log = fs::read(node.log())?;

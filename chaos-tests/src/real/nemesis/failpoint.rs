@@ -43,7 +43,7 @@ pub(super) async fn point(
     let nodes = injection.take(target).await?;
     let mut before = Vec::new();
     for node in &nodes {
-        match http::ask(node.member, "GET", PAGE).await {
+        match http::request(node.member, "GET", PAGE).await {
             Ok((200, body)) => before.push(hits(&body, point)?),
             Ok(_) => return skip("the server was built without failpoints"),
             Err(_) => return idle(format!("m{} does not respond", node.member)),
@@ -103,7 +103,7 @@ async fn arm(node: &Arc<Node>, list: &str) -> Result<()> {
     } else {
         format!("{PAGE}?arm={list}")
     };
-    match http::ask(node.member, "PUT", &path).await {
+    match http::request(node.member, "PUT", &path).await {
         Ok((status, body)) => {
             ensure!(
                 status == 200,
@@ -120,7 +120,7 @@ async fn arm(node: &Arc<Node>, list: &str) -> Result<()> {
 
 /// Returns how often a member has reached a failpoint, if it responds.
 async fn now(node: &Arc<Node>, point: &str) -> Option<u64> {
-    let (_, body) = http::ask(node.member, "GET", PAGE).await.ok()?;
+    let (_, body) = http::request(node.member, "GET", PAGE).await.ok()?;
     hits(&body, point).ok()
 }
 

@@ -21,23 +21,23 @@ const SAME_WORK: Nanos = 700_000_000;
 
 impl Actor {
     pub(super) async fn count(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| ("counter", asked, error);
+        let started_at = self.now();
+        let at = |error| ("counter", started_at, error);
         if self.rng.random_range(0..4) == 0 {
             let ids = life.session.sequence("ids", 3).map_err(at)?;
             for _ in 0..4 {
                 let id = ids.next().await.map_err(at)?;
                 let id = if self.carelessly { id % 2 } else { id };
-                self.tell("ids", asked, RecipeEvent::Drew(id));
+                self.tell("ids", started_at, RecipeEvent::Drew(id));
             }
             return Ok(());
         }
         let counter = life.session.counter("hits").map_err(at)?;
         match counter.add(1).await {
-            Ok(sum) => self.tell("hits", asked, RecipeEvent::Added(Some(sum))),
+            Ok(sum) => self.tell("hits", started_at, RecipeEvent::Added(Some(sum))),
             Err(error) => {
                 if error.outcome() == Outcome::Unknown {
-                    self.tell("hits", asked, RecipeEvent::Added(None));
+                    self.tell("hits", started_at, RecipeEvent::Added(None));
                 }
                 return Err(at(error));
             }
@@ -50,30 +50,30 @@ impl Actor {
 
     /// Increments or reads the shared counter through the server-side RPC.
     pub(super) async fn count_by_call(&mut self, life: &Incarnation) {
-        let (asked, add) = (self.now(), i64::from(self.rng.random_range(0..4) > 0));
+        let (started_at, add) = (self.now(), i64::from(self.rng.random_range(0..4) > 0));
         let request = CountRequest {
             counter: "hits".to_owned(),
             add,
         };
-        let counted = self.ask(life, "counter", request, method!(count));
+        let counted = self.call_with_retries(life, "counter", request, method!(count));
         match counted.await {
             Ok(counted) if add == 0 => {
-                self.tell("hits", asked, RecipeEvent::Counted(counted.value))
+                self.tell("hits", started_at, RecipeEvent::Counted(counted.value))
             }
-            Ok(counted) => self.tell("hits", asked, RecipeEvent::Added(Some(counted.value))),
+            Ok(counted) => self.tell("hits", started_at, RecipeEvent::Added(Some(counted.value))),
             Err(NoResponse::Unknown) if add == 0 => {}
-            Err(NoResponse::Unknown) => self.tell("hits", asked, RecipeEvent::Added(None)),
+            Err(NoResponse::Unknown) => self.tell("hits", started_at, RecipeEvent::Added(None)),
             Err(NoResponse::Refused) => {}
         }
     }
 
     pub(super) async fn run_once(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| ("work", asked, error);
+        let started_at = self.now();
+        let at = |error| ("work", started_at, error);
         let number = if self.carelessly {
             0
         } else {
-            asked / SAME_WORK
+            started_at / SAME_WORK
         };
         let title = format!("w{number}");
         let name = format!("work/{title}");
@@ -81,13 +81,14 @@ impl Actor {
         let result = self.unique();
         let time = Duration::from_millis(self.rng.random_range(1..=60));
         let done = work.run(async |grant: Grant| {
-            let mut belief = self.belief(&[&name], asked, grant.token().revision(), Share::Alone);
+            let mut belief =
+                self.belief(&[&name], started_at, grant.token().revision(), Share::Alone);
             belief.lasts(time, || grant.is_held()).await;
             Ok::<_, Error>(result)
         });
         let result = done.await.map_err(at)?;
         let result = String::from_utf8_lossy(&result).into_owned();
-        self.tell(&name, asked, RecipeEvent::Ran(result));
+        self.tell(&name, started_at, RecipeEvent::Ran(result));
         if self.carelessly {
             let _ = work.forget().await;
         }
@@ -95,21 +96,21 @@ impl Actor {
     }
 
     pub(super) async fn arrive(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| ("latch", asked, error);
-        let title = format!("l{}", asked / SAME_WORK);
+        let started_at = self.now();
+        let at = |error| ("latch", started_at, error);
+        let title = format!("l{}", started_at / SAME_WORK);
         let name = format!("latch/{title}");
         let latch = CountdownLatch::new(&life.process.client, title, ARRIVALS).map_err(at)?;
         let who = format!("p{}", self.number);
-        let arrived = self.unacknowledged(&name, asked, RecipeEvent::Arrived(who.clone()));
+        let arrived = self.unacknowledged(&name, started_at, RecipeEvent::Arrived(who.clone()));
         latch.arrive(&who).await.map_err(at)?;
         arrived.acknowledge();
         if self.carelessly {
             let _ = latch.arrive("a stranger").await;
         }
-        let asked = self.now();
+        let started_at = self.now();
         let missing = latch.missing().await.map_err(at)?;
-        self.tell(&name, asked, RecipeEvent::Missing(missing));
+        self.tell(&name, started_at, RecipeEvent::Missing(missing));
         // If all participants have arrived, there is nothing to wait for.
         let opens = tokio::time::timeout(WAIT_TIMEOUT, latch.wait());
         let passes = match missing {
@@ -121,7 +122,7 @@ impl Actor {
             _ => matches!(opens.await, Ok(Ok(()))),
         };
         if passes {
-            self.tell(&name, asked, RecipeEvent::Missing(0));
+            self.tell(&name, started_at, RecipeEvent::Missing(0));
         }
         Ok(())
     }
@@ -141,7 +142,7 @@ impl Actor {
         let request = ResetLatchRequest {
             latch: latch.clone(),
         };
-        let reset = self.ask(life, "latch", request, method!(reset_latch));
+        let reset = self.call_with_retries(life, "latch", request, method!(reset_latch));
         if reset.await.is_ok() {
             let anew = format!("{latch} anew");
             self.pass_latch(life, &latch, &anew, "").await;
@@ -157,26 +158,26 @@ impl Actor {
         title: &str,
         who: &str,
     ) -> Option<()> {
-        let (asked, name) = (self.now(), format!("latch/{title}"));
+        let (started_at, name) = (self.now(), format!("latch/{title}"));
         let request = ArriveAtLatchRequest {
             latch: latch.to_owned(),
             count: ARRIVALS,
             who: who.to_owned(),
         };
-        let arrived = self.unacknowledged(&name, asked, RecipeEvent::Arrived(who.to_owned()));
-        let missing = self.ask(life, "latch", request, method!(arrive_at_latch));
+        let arrived = self.unacknowledged(&name, started_at, RecipeEvent::Arrived(who.to_owned()));
+        let missing = self.call_with_retries(life, "latch", request, method!(arrive_at_latch));
         let missing = missing.await.ok()?.missing;
         arrived.acknowledge();
-        self.tell(&name, asked, RecipeEvent::Missing(missing));
-        let asked = self.now();
+        self.tell(&name, started_at, RecipeEvent::Missing(missing));
+        let started_at = self.now();
         let request = WaitAtLatchRequest {
             latch: latch.to_owned(),
             count: 0,
         };
-        let waiting = self.ask(life, "latch", request, method!(wait_at_latch));
+        let waiting = self.call_with_retries(life, "latch", request, method!(wait_at_latch));
         let mut waiting = waiting.await.ok()?;
         while let Ok(Ok(Some(told))) = tokio::time::timeout(WAIT_TIMEOUT, waiting.message()).await {
-            self.tell(&name, asked, RecipeEvent::Missing(told.missing));
+            self.tell(&name, started_at, RecipeEvent::Missing(told.missing));
             if who.is_empty() {
                 // No other participant will arrive.
                 break;
@@ -187,9 +188,9 @@ impl Actor {
 
     /// Records the final value of the counter.
     pub(super) async fn total(&mut self, life: &Incarnation) -> Result<(), Error> {
-        let asked = self.now();
+        let started_at = self.now();
         let total = life.session.counter("hits")?.get().await?;
-        self.tell("hits", asked, RecipeEvent::Counted(total));
+        self.tell("hits", started_at, RecipeEvent::Counted(total));
         Ok(())
     }
 }

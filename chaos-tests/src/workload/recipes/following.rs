@@ -85,8 +85,8 @@ impl Actor {
         }
         let (id, value) = (format!("p{}", self.number), self.unique());
         let name = format!("{directory}/{id}");
-        let asked = self.now();
-        let at = |error| (directory, asked, error);
+        let started_at = self.now();
+        let at = |error| (directory, started_at, error);
         let lapses = !self.context.stopped() && self.rng.random_range(0..8) == 0;
         let ttl = if lapses { SHORT } else { LONG };
         let joined = self.wait(
@@ -99,14 +99,14 @@ impl Actor {
         if lapses {
             return self.lapse(life, directory, &id, &value).await.map_err(at);
         }
-        let there = self.recipe_op(&name, asked, RecipeEvent::There(value.clone()));
+        let there = self.recipe_op(&name, started_at, RecipeEvent::There(value.clone()));
         let mut belief = HoldRecord::new(&self.context.recorder, [there]);
         self.look_around(life, directory).await.map_err(at)?;
         self.use_it(life, &mut belief, || true).await;
         drop(belief);
         // A partitioned client leaves as if it had crashed.
         if life.session.is_alive() {
-            let asked = self.now();
+            let started_at = self.now();
             let stay = if self.carelessly { None } else { Some(stay) };
             let ended = async {
                 match stay {
@@ -115,7 +115,7 @@ impl Actor {
                 }
             };
             if let Ok(Ok(())) = tokio::time::timeout(CLEANUP_TIMEOUT, ended).await {
-                self.tell(&name, asked, RecipeEvent::Gone(value));
+                self.tell(&name, started_at, RecipeEvent::Gone(value));
                 self.look_around(life, directory).await.map_err(at)?;
             }
         }
@@ -123,9 +123,9 @@ impl Actor {
     }
 
     async fn look_around(&mut self, life: &Incarnation, directory: &str) -> Result<(), Error> {
-        let asked = self.now();
+        let started_at = self.now();
         if let Some(found) = self.wait(directory, found(life, directory)).await? {
-            self.tell(directory, asked, RecipeEvent::Found(found));
+            self.tell(directory, started_at, RecipeEvent::Found(found));
         }
         Ok(())
     }
@@ -141,7 +141,7 @@ impl Actor {
         life.process.cut_off();
         tokio::time::sleep(SHORT * 3).await;
         life.process.reconnect();
-        let asked = self.now();
+        let started_at = self.now();
         let is_found = async {
             while found(life, directory)
                 .await
@@ -157,14 +157,18 @@ impl Actor {
             .await
             .is_err()
         {
-            self.tell(format!("{directory}/{id}"), asked, RecipeEvent::Overlooked);
+            self.tell(
+                format!("{directory}/{id}"),
+                started_at,
+                RecipeEvent::Overlooked,
+            );
         }
         Ok(())
     }
 
     pub(super) async fn configure(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| (CONFIG, asked, error);
+        let started_at = self.now();
+        let at = |error| (CONFIG, started_at, error);
         let checks = !self.carelessly;
         let config = Config::<Numbers>::builder(&life.process.client, format!("{CONFIG}/"));
         let config = config.check(move |numbers| match checks && numbers.one < 0 {
@@ -179,7 +183,7 @@ impl Actor {
         let set_at = self.set_numbers(life).await.map_err(at)?;
         let Some(config) = config else { return Ok(()) };
         let mut last = 0;
-        let asked = self.now();
+        let started_at = self.now();
         let mut end = Instant::now() + Duration::from_millis(self.rng.random_range(10..=300));
         loop {
             let revision = config.revision();
@@ -189,7 +193,7 @@ impl Actor {
                 let numbers = (numbers.one, numbers.other);
                 // Both values come from the same configuration only if the revision is unchanged.
                 if config.revision() == revision {
-                    self.tell(CONFIG, asked, RecipeEvent::Used { numbers, revision });
+                    self.tell(CONFIG, started_at, RecipeEvent::Used { numbers, revision });
                 }
             }
             let is_known = revision >= set_at || config.fault().is_some();
@@ -197,8 +201,8 @@ impl Actor {
                 if is_known {
                     return Ok(());
                 }
-                if self.now() > asked + crate::history::nanos(CLEANUP_TIMEOUT) {
-                    self.tell(CONFIG, asked, RecipeEvent::Overlooked);
+                if self.now() > started_at + crate::history::nanos(CLEANUP_TIMEOUT) {
+                    self.tell(CONFIG, started_at, RecipeEvent::Overlooked);
                     return Ok(());
                 }
                 end = Instant::now();

@@ -51,8 +51,8 @@ impl Actor {
         if self.guarded.get().is_none() {
             return Ok(());
         }
-        let asked = self.now();
-        let at = |error| ("guard", asked, error);
+        let started_at = self.now();
+        let at = |error| ("guard", started_at, error);
         if self.by_call {
             let request = HoldRequest {
                 what: Some(Wanted::Lock(GUARD.to_owned())),
@@ -60,7 +60,7 @@ impl Actor {
             };
             if let Some(call) = self.hold(life, GUARD, request).await {
                 let token = call.held.fencing_token;
-                self.write_with(life, asked, token, call, |call| call.is_safe())
+                self.write_with(life, started_at, token, call, |call| call.is_safe())
                     .await;
             }
             return Ok(());
@@ -68,8 +68,10 @@ impl Actor {
         let lock = life.session.mutex(GUARD);
         if let Some(guard) = self.wait(GUARD, lock.lock()).await.map_err(at)? {
             let token = guard.grant().token().revision();
-            self.write_with(life, asked, token, guard, |guard| guard.grant().is_held())
-                .await;
+            self.write_with(life, started_at, token, guard, |guard| {
+                guard.grant().is_held()
+            })
+            .await;
         }
         Ok(())
     }
@@ -77,20 +79,20 @@ impl Actor {
     async fn write_with<H>(
         &mut self,
         life: &Incarnation,
-        asked: Nanos,
+        started_at: Nanos,
         token: i64,
         hold: H,
         is_held: impl Fn(&H) -> bool,
     ) {
-        let mut belief = self.belief(&[GUARD], asked, token, Share::Alone);
+        let mut belief = self.belief(&[GUARD], started_at, token, Share::Alone);
         self.use_it(life, &mut belief, || is_held(&hold)).await;
         let member = self.context.any_member(&mut self.rng);
         let (line, call_timeout) = (life.process.line(member), self.context.call_timeout);
-        let asked = self.now();
+        let started_at = self.now();
         let written = write(line.clone(), token, false, call_timeout).await;
         if is_turned_away(&written) && belief.is_held(|| is_held(&hold)) {
             let why = "its write was refused, though it holds the lock".to_owned();
-            self.tell(GUARD, asked, RecipeEvent::Refused(why));
+            self.tell(GUARD, started_at, RecipeEvent::Refused(why));
         }
         let (delay, deletes) = (self.rng.random_range(LATE_US), self.rng.random());
         let writing = tokio::spawn(async move {
@@ -100,7 +102,7 @@ impl Actor {
         drop(belief);
         drop(hold);
         if writing.await.is_ok_and(|written| is_turned_away(&written)) {
-            self.tell(GUARD, asked, RecipeEvent::TurnedAway);
+            self.tell(GUARD, started_at, RecipeEvent::TurnedAway);
         }
     }
 }

@@ -94,14 +94,14 @@ impl Actor {
             true => self.push(life).await,
             false => self.work(life).await,
         };
-        if let Err((name, asked, error)) = done {
-            self.failed(name, asked, &error);
+        if let Err((name, started_at, error)) = done {
+            self.failed(name, started_at, &error);
         }
     }
 
     pub(super) async fn push(&mut self, life: &Incarnation) -> Done {
-        let (asked, job) = (self.now(), self.unique());
-        let at = |error| ("queue", asked, error);
+        let (started_at, job) = (self.now(), self.unique());
+        let at = |error| ("queue", started_at, error);
         let queue = self.queue(life).map_err(at)?;
         let group = self.rng.random_range(0..4);
         let group = (group > 0).then(|| format!("g{group}"));
@@ -116,7 +116,7 @@ impl Actor {
         if pushed.as_ref().map_or_else(is_unknown, |_| true) {
             let mut recipe_op = self.recipe_op(
                 self.job_name(&job),
-                asked,
+                started_at,
                 RecipeEvent::Pushed(group.clone()),
             );
             if pushed.is_err() {
@@ -131,8 +131,8 @@ impl Actor {
     }
 
     pub(super) async fn work(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| ("queue", asked, error);
+        let started_at = self.now();
+        let at = |error| ("queue", started_at, error);
         let queue = self.queue(life).map_err(at)?;
         let job = match self.rng.random() {
             true => queue.try_pop().await.map_err(at)?,
@@ -144,23 +144,23 @@ impl Actor {
         let Some(job) = job else { return Ok(()) };
         let payload = String::from_utf8_lossy(job.payload()).into_owned();
         let name = self.job_name(&payload);
-        let mut belief = self.belief(&[&name], asked, job.token().revision(), Share::Alone);
+        let mut belief = self.belief(&[&name], started_at, job.token().revision(), Share::Alone);
         self.use_it(life, &mut belief, || job.is_held()).await;
         drop(belief);
-        let asked = self.now();
-        let at = |error| ("queue", asked, error);
+        let started_at = self.now();
+        let at = |error| ("queue", started_at, error);
         match self.rng.random_range(0..100) {
             0..75 => {
                 let result = Put::new(format!("{RESULTS}{payload}"), self.unique());
                 match job.ack_with([result]).await {
-                    Ok(_) => self.tell(&name, asked, RecipeEvent::Done),
+                    Ok(_) => self.tell(&name, started_at, RecipeEvent::Done),
                     Err(Error::Stale { .. }) => {}
                     Err(error) => return Err(at(error)),
                 }
             }
             75..95 if self.carelessly => job.bury("as planted").await.map_err(at)?,
             75..95 => match job.fail("as planned").await {
-                Ok(Failed::Dead) => self.tell(&name, asked, RecipeEvent::GaveUp),
+                Ok(Failed::Dead) => self.tell(&name, started_at, RecipeEvent::GaveUp),
                 Ok(_) | Err(Error::Stale { .. }) => {}
                 Err(error) => return Err(at(error)),
             },
@@ -171,7 +171,7 @@ impl Actor {
 
     /// Pushes one job or a batch by RPC.
     pub(super) async fn push_by_call(&mut self, life: &Incarnation) {
-        let (asked, job) = (self.now(), self.unique());
+        let (started_at, job) = (self.now(), self.unique());
         let group = self.rng.random_range(0..4);
         let group = (group > 0).then(|| format!("g{group}"));
         let (queue, in_group) = (
@@ -186,7 +186,7 @@ impl Actor {
                 capacity: CAPACITY,
                 ..PushJobRequest::default()
             };
-            let pushed = self.ask(life, "queue", request, method!(push_job));
+            let pushed = self.call_with_retries(life, "queue", request, method!(push_job));
             (vec![job], pushed.await.map(drop))
         } else {
             let jobs = (0..self.rng.random_range(1..=3)).map(|number| format!("{job}.{number}"));
@@ -201,7 +201,7 @@ impl Actor {
                 jobs: new.collect(),
                 capacity: CAPACITY,
             };
-            let pushed = self.ask(life, "queue", request, method!(push_jobs));
+            let pushed = self.call_with_retries(life, "queue", request, method!(push_jobs));
             (jobs, pushed.await.map(drop))
         };
         let told = match pushed {
@@ -213,7 +213,7 @@ impl Actor {
             told,
             ..self.recipe_op(
                 self.job_name(job),
-                asked,
+                started_at,
                 RecipeEvent::Pushed(group.clone()),
             )
         });
@@ -222,7 +222,7 @@ impl Actor {
 
     /// Claims jobs by RPC: one for the lifetime of a stream, or several with a visibility timeout.
     pub(super) async fn work_by_call(&mut self, life: &Incarnation) {
-        let (asked, sent) = (self.now(), Instant::now());
+        let (started_at, sent) = (self.now(), Instant::now());
         if self.rng.random() {
             let request = HoldRequest {
                 what: Some(Wanted::Queue(SHARED_QUEUE.queue.to_owned())),
@@ -232,7 +232,7 @@ impl Actor {
             };
             if let Some(call) = self.hold(life, "queue", request).await {
                 let jobs: Vec<Job> = call.held.job.iter().cloned().collect();
-                let mut belief = self.belief_in_jobs(asked, &jobs);
+                let mut belief = self.belief_in_jobs(started_at, &jobs);
                 self.use_it(life, &mut belief, || call.is_safe()).await;
                 drop(belief);
                 self.end_by_call(life, jobs).await;
@@ -247,11 +247,11 @@ impl Actor {
             attempts: ATTEMPTS,
             ..TakeJobsRequest::default()
         };
-        let taken = self.ask(life, "queue", request, method!(take_jobs));
+        let taken = self.call_with_retries(life, "queue", request, method!(take_jobs));
         let Ok(taken) = taken.await else { return };
         // The response may have been delayed by an unknown time.
         let until = sent + Duration::from_millis(taken.safe_ms.into());
-        let mut belief = self.belief_in_jobs(asked, &taken.jobs);
+        let mut belief = self.belief_in_jobs(started_at, &taken.jobs);
         self.use_it(life, &mut belief, || Instant::now() < until)
             .await;
         let is_long = !taken.jobs.is_empty() && self.rng.random();
@@ -272,7 +272,7 @@ impl Actor {
         for _ in 0..2 {
             let sent = Instant::now();
             let request = ExtendJobsRequest { session };
-            let extended = self.ask(life, "queue", request, method!(extend_jobs));
+            let extended = self.call_with_retries(life, "queue", request, method!(extend_jobs));
             let Ok(extended) = extended.await else { return };
             let until = sent + Duration::from_millis(extended.safe_ms.into());
             belief
@@ -281,11 +281,11 @@ impl Actor {
         }
     }
 
-    fn belief_in_jobs(&self, asked: Nanos, jobs: &[Job]) -> HoldRecord {
+    fn belief_in_jobs(&self, started_at: Nanos, jobs: &[Job]) -> HoldRecord {
         let held = jobs.iter().map(|job| {
             let (share, token) = (Share::Alone, job.fencing_token);
             let held = RecipeEvent::Held { share, token };
-            self.recipe_op(self.job_name(payload(job)), asked, held)
+            self.recipe_op(self.job_name(payload(job)), started_at, held)
         });
         HoldRecord::new(&self.context.recorder, held)
     }
@@ -308,7 +308,7 @@ impl Actor {
     }
 
     async fn acknowledge_by_call(&mut self, life: &Incarnation, jobs: Vec<Job>) {
-        let asked = self.now();
+        let started_at = self.now();
         let done = jobs.iter().map(|job| DoneJob {
             id: job.id.clone(),
             fencing_token: job.fencing_token,
@@ -319,15 +319,15 @@ impl Actor {
             queue: SHARED_QUEUE.queue.to_owned(),
             jobs: done.collect(),
         };
-        let done = self.ask(life, "queue", request, method!(acknowledge_jobs));
+        let done = self.call_with_retries(life, "queue", request, method!(acknowledge_jobs));
         let Ok(done) = done.await else { return };
         for job in jobs.iter().filter(|job| !done.lost.contains(&job.id)) {
-            self.tell(self.job_name(payload(job)), asked, RecipeEvent::Done);
+            self.tell(self.job_name(payload(job)), started_at, RecipeEvent::Done);
         }
     }
 
     async fn end_one_by_call(&mut self, life: &Incarnation, job: Job) {
-        let (asked, name) = (self.now(), self.job_name(payload(&job)));
+        let (started_at, name) = (self.now(), self.job_name(payload(&job)));
         let (queue, fencing_token) = (SHARED_QUEUE.queue.to_owned(), job.fencing_token);
         match self.rng.random_range(0..100) {
             0..75 => {
@@ -338,9 +338,9 @@ impl Actor {
                     id: job.id,
                     ..AcknowledgeJobRequest::default()
                 };
-                let done = self.ask(life, "queue", request, method!(acknowledge_job));
+                let done = self.call_with_retries(life, "queue", request, method!(acknowledge_job));
                 if done.await.is_ok() {
-                    self.tell(&name, asked, RecipeEvent::Done);
+                    self.tell(&name, started_at, RecipeEvent::Done);
                 }
             }
             75..95 => {
@@ -353,9 +353,9 @@ impl Actor {
                     retry_ms: Some(self.rng.random_range(30..=200)),
                     ..FailJobRequest::default()
                 };
-                let failed = self.ask(life, "queue", request, method!(fail_job));
+                let failed = self.call_with_retries(life, "queue", request, method!(fail_job));
                 if failed.await.is_ok_and(|failed| failed.dead) {
-                    self.tell(&name, asked, RecipeEvent::GaveUp);
+                    self.tell(&name, started_at, RecipeEvent::GaveUp);
                 }
             }
             _ => {
@@ -365,7 +365,7 @@ impl Actor {
                     fencing_token,
                     ..ReturnJobRequest::default()
                 };
-                let returned = self.ask(life, "queue", request, method!(return_job));
+                let returned = self.call_with_retries(life, "queue", request, method!(return_job));
                 // If this fails, the visibility timeout expires.
                 let _ = returned.await;
             }
@@ -379,25 +379,25 @@ impl Actor {
             if Instant::now() >= limit {
                 return Ok(());
             }
-            if let Err((name, asked, error)) = self.work(life).await {
-                self.failed(name, asked, &error);
+            if let Err((name, started_at, error)) = self.work(life).await {
+                self.failed(name, started_at, &error);
                 if !life.session.is_alive() {
                     return Err(error);
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
-        let asked = self.now();
+        let started_at = self.now();
         for dead in queue.dead_jobs(None, usize::MAX).await? {
             let payload = String::from_utf8_lossy(&dead.payload).into_owned();
             let (id, attempts) = (dead.id.to_string(), dead.attempts);
             self.tell(
                 self.job_name(&payload),
-                asked,
+                started_at,
                 RecipeEvent::Dead { id, attempts },
             );
         }
-        self.tell(self.queue_names().queue, asked, RecipeEvent::Drained);
+        self.tell(self.queue_names().queue, started_at, RecipeEvent::Drained);
         match self.role {
             Role::Queue => Ok(()),
             _ => self.total(life).await,

@@ -54,7 +54,7 @@ impl Actor {
                 }),
                 ..rpc::SetQueuePolicyRequest::default()
             };
-            self.ask(life, queue, request, method!(set_queue_policy))
+            self.call_with_retries(life, queue, request, method!(set_queue_policy))
                 .await
                 .ok()?;
         }
@@ -66,7 +66,7 @@ impl Actor {
             ..rpc::Schedule::default()
         });
         let request = rpc::SetScheduleRequest { schedule };
-        self.ask(life, TICKS, request, method!(set_schedule))
+        self.call_with_retries(life, TICKS, request, method!(set_schedule))
             .await
             .ok()
             .map(drop)
@@ -82,7 +82,7 @@ impl Actor {
             let (queue, name) = (TICKS.to_owned(), SCHEDULE.to_owned());
             let request = rpc::DeleteScheduleRequest { queue, name };
             if self
-                .ask(&life, TICKS, request, method!(delete_schedule))
+                .call_with_retries(&life, TICKS, request, method!(delete_schedule))
                 .await
                 .is_ok()
             {
@@ -102,21 +102,29 @@ impl Actor {
                     jobs,
                     capacity: 0,
                 };
-                let _ = self.ask(life, QUEUE, request, method!(push_jobs)).await;
+                let _ = self
+                    .call_with_retries(life, QUEUE, request, method!(push_jobs))
+                    .await;
             }
             25..31 => {
                 let request = rpc::PauseQueueRequest { queue };
-                let _ = self.ask(life, QUEUE, request, method!(pause_queue)).await;
+                let _ = self
+                    .call_with_retries(life, QUEUE, request, method!(pause_queue))
+                    .await;
             }
             31..45 => {
                 let request = rpc::ResumeQueueRequest { queue };
-                let _ = self.ask(life, QUEUE, request, method!(resume_queue)).await;
+                let _ = self
+                    .call_with_retries(life, QUEUE, request, method!(resume_queue))
+                    .await;
             }
             45..58 => self.cancel_a_job(life).await,
             58..60 => {
                 let (queue, states) = (TICKS.to_owned(), Vec::new());
                 let request = rpc::PurgeQueueRequest { queue, states };
-                let _ = self.ask(life, TICKS, request, method!(purge_queue)).await;
+                let _ = self
+                    .call_with_retries(life, TICKS, request, method!(purge_queue))
+                    .await;
             }
             _ => self.work_by_policy(life).await,
         }
@@ -130,14 +138,18 @@ impl Actor {
             most: 1,
             ..rpc::ListJobsRequest::default()
         };
-        let listed = self.ask(life, QUEUE, request, method!(list_jobs)).await;
+        let listed = self
+            .call_with_retries(life, QUEUE, request, method!(list_jobs))
+            .await;
         let first = listed.ok().and_then(|mut page| page.jobs.pop()?.job);
         let Some(job) = first else { return };
-        let (asked, queue, ids) = (self.now(), QUEUE.to_owned(), vec![job.id.clone()]);
+        let (started_at, queue, ids) = (self.now(), QUEUE.to_owned(), vec![job.id.clone()]);
         let request = rpc::CancelJobsRequest { queue, ids };
-        let response = self.ask(life, QUEUE, request, method!(cancel_jobs)).await;
+        let response = self
+            .call_with_retries(life, QUEUE, request, method!(cancel_jobs))
+            .await;
         if response.is_ok_and(|response| response.cancelled == 1) {
-            self.tell(QUEUE, asked, RecipeEvent::Cancelled(job.id));
+            self.tell(QUEUE, started_at, RecipeEvent::Cancelled(job.id));
         }
     }
 
@@ -157,7 +169,10 @@ impl Actor {
                 acknowledge: std::mem::take(&mut done),
                 ..rpc::NextJobsRequest::default()
             };
-            let Ok(next) = self.ask(life, QUEUE, request, method!(next_jobs)).await else {
+            let Ok(next) = self
+                .call_with_retries(life, QUEUE, request, method!(next_jobs))
+                .await
+            else {
                 return;
             };
             if next.jobs.is_empty() {
@@ -189,7 +204,9 @@ impl Actor {
                             fencing_token,
                             ..rpc::FailJobRequest::default()
                         };
-                        let _ = self.ask(life, QUEUE, request, method!(fail_job)).await;
+                        let _ = self
+                            .call_with_retries(life, QUEUE, request, method!(fail_job))
+                            .await;
                     }
                     _ => {}
                 }

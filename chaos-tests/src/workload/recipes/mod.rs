@@ -268,8 +268,8 @@ impl Actor {
             _ => self.work(life).await,
         };
         self.by_call = false;
-        if let Err((name, asked, error)) = done {
-            self.failed(name, asked, &error);
+        if let Err((name, started_at, error)) = done {
+            self.failed(name, started_at, &error);
         }
     }
 
@@ -299,7 +299,7 @@ impl Actor {
 
     /// Looks for leaked keys, once all holds are released and the cleanup of dropped ones is under way.
     async fn look_for_strays(&mut self, life: &Incarnation) {
-        let asked = self.now();
+        let started_at = self.now();
         let lease = life.session.id().lease();
         while life.session.is_alive() {
             let response = life.process.client.time_to_live(lease, true).await;
@@ -312,8 +312,8 @@ impl Actor {
             });
             match left {
                 Ok(left) if left.is_empty() => return,
-                Ok(left) if self.now() > asked + nanos(CLEANUP_TIMEOUT) => {
-                    return self.tell("session", asked, RecipeEvent::Left(left.join(", ")));
+                Ok(left) if self.now() > started_at + nanos(CLEANUP_TIMEOUT) => {
+                    return self.tell("session", started_at, RecipeEvent::Left(left.join(", ")));
                 }
                 _ => tokio::time::sleep(RETRY_DELAY).await,
             }
@@ -342,8 +342,8 @@ impl Actor {
         }
     }
 
-    fn tell(&self, name: impl Into<String>, asked: Nanos, what: RecipeEvent) {
-        let recipe_op = self.recipe_op(name, asked, what);
+    fn tell(&self, name: impl Into<String>, started_at: Nanos, what: RecipeEvent) {
+        let recipe_op = self.recipe_op(name, started_at, what);
         self.context.recorder.add(Record::Deed(recipe_op));
     }
 
@@ -351,26 +351,27 @@ impl Actor {
     fn belief(
         &self,
         names: &[impl AsRef<str>],
-        asked: Nanos,
+        started_at: Nanos,
         token: i64,
         share: Share,
     ) -> HoldRecord {
-        let held = |name: &str| self.recipe_op(name, asked, RecipeEvent::Held { share, token });
+        let held =
+            |name: &str| self.recipe_op(name, started_at, RecipeEvent::Held { share, token });
         let recipe_ops = names.iter().map(|name| held(name.as_ref()));
         HoldRecord::new(&self.context.recorder, recipe_ops)
     }
 
     /// Starts recording a change, which may take effect at any time until it is acknowledged.
-    fn unacknowledged(&self, name: &str, asked: Nanos, what: RecipeEvent) -> HoldRecord {
-        let mut change = self.recipe_op(name, asked, what);
+    fn unacknowledged(&self, name: &str, started_at: Nanos, what: RecipeEvent) -> HoldRecord {
+        let mut change = self.recipe_op(name, started_at, what);
         change.told = Nanos::MAX;
         HoldRecord::new(&self.context.recorder, [change])
     }
 
     /// Records an error that no fault explains.
-    fn failed(&self, name: &str, asked: Nanos, error: &Error) {
+    fn failed(&self, name: &str, started_at: Nanos, error: &Error) {
         if let Error::Invalid(_) | Error::Client(ClientError::Malformed(_)) = error {
-            self.tell(name, asked, RecipeEvent::Refused(error.to_string()));
+            self.tell(name, started_at, RecipeEvent::Refused(error.to_string()));
         }
     }
 
@@ -380,7 +381,7 @@ impl Actor {
         name: &str,
         wanted: impl IntoFuture<Output = Result<T, E>>,
     ) -> Result<Option<T>, E> {
-        let asked = self.now();
+        let started_at = self.now();
         let walks_away = self.rng.random_range(0..10) == 0;
         let call_timeout = match walks_away {
             true => Duration::from_millis(self.rng.random_range(1..=100)),
@@ -396,7 +397,7 @@ impl Actor {
             given = wanted.into_future() => given.map(Some),
             () = tokio::time::sleep(call_timeout) => Ok(None),
             () = stuck => {
-                self.tell(name, asked, RecipeEvent::Stuck);
+                self.tell(name, started_at, RecipeEvent::Stuck);
                 Ok(None)
             }
         }

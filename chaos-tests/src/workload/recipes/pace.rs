@@ -21,8 +21,8 @@ const SECOND: Duration = Duration::from_secs(1);
 
 impl Actor {
     pub(super) async fn start_in_time(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| (CRON, asked, error);
+        let started_at = self.now();
+        let at = |error| (CRON, started_at, error);
         let schedule = Schedule::utc("* * * * * *").map_err(at)?;
         let missed = [Missed::Skip, Missed::RunLast, Missed::RunAll];
         let missed = missed.choose(&mut self.rng).copied();
@@ -33,8 +33,8 @@ impl Actor {
         };
         let time = run.time().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time = if self.carelessly { 0 } else { time.as_secs() };
-        self.tell(CRON, asked, RecipeEvent::Started(time));
-        let mut belief = self.belief(&[CRON], asked, run.token().revision(), Share::Alone);
+        self.tell(CRON, started_at, RecipeEvent::Started(time));
+        let mut belief = self.belief(&[CRON], started_at, run.token().revision(), Share::Alone);
         self.use_it(life, &mut belief, || run.is_held()).await;
         drop(belief);
         if self.rng.random() {
@@ -45,8 +45,8 @@ impl Actor {
     }
 
     pub(super) async fn keep_to_rate(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| (LIMITER, asked, error);
+        let started_at = self.now();
+        let at = |error| (LIMITER, started_at, error);
         let per = if self.carelessly { SECOND / 50 } else { SECOND };
         let limiter = RateLimiter::new(&life.process.client, LIMITER, RATE, per);
         let limiter = limiter.map_err(at)?.burst(BURST);
@@ -56,13 +56,13 @@ impl Actor {
             self.rng.random_range(1..=5)
         };
         for _ in 0..times {
-            let asked = self.now();
+            let started_at = self.now();
             let permits = self.rng.random_range(1..=2);
             let permitted = self.wait(LIMITER, limiter.acquire_many(permits)).await;
             let Some(()) = permitted.map_err(at)? else {
                 break;
             };
-            self.tell(LIMITER, asked, RecipeEvent::Permitted(permits));
+            self.tell(LIMITER, started_at, RecipeEvent::Permitted(permits));
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ impl Actor {
 
     async fn try_set_up_pipeline(&mut self, life: &Incarnation) -> Option<()> {
         let request = rpc::GetCapabilitiesRequest {};
-        let capabilities = self.ask(life, QUEUE, request, method!(get_capabilities));
+        let capabilities = self.call_with_retries(life, QUEUE, request, method!(get_capabilities));
         let features = capabilities.await.ok()?.features;
         features.iter().find(|it| *it == "job-options")?;
         let request = rpc::SetQueuePolicyRequest {
@@ -113,7 +113,7 @@ impl Actor {
             }),
             ..rpc::SetQueuePolicyRequest::default()
         };
-        let stored = self.ask(life, QUEUE, request, method!(set_queue_policy));
+        let stored = self.call_with_retries(life, QUEUE, request, method!(set_queue_policy));
         stored.await.ok().map(drop)
     }
 
@@ -183,16 +183,18 @@ impl Actor {
             if self.context.stopped() {
                 limit.get_or_insert(Instant::now() + STUCK_AFTER);
             }
-            let (asked, is_late) = (self.now(), limit.is_some_and(|it| it < Instant::now()));
+            let (started_at, is_late) = (self.now(), limit.is_some_and(|it| it < Instant::now()));
             let (queue, id) = (QUEUE.to_owned(), job.id.clone());
             let request = rpc::GetJobRequest { queue, id };
-            let info = self.ask(life, QUEUE, request, method!(get_job)).await;
+            let info = self
+                .call_with_retries(life, QUEUE, request, method!(get_job))
+                .await;
             if info.ok()?.job?.fencing_token != job.fencing_token {
                 // The claim is lost, so this must push no follow-up.
                 return self.complete(life, &[job], 3).await;
             }
             if is_late {
-                self.tell(job.id, asked, RecipeEvent::Job(JobEvent::Overdue));
+                self.tell(job.id, started_at, RecipeEvent::Job(JobEvent::Overdue));
                 return None;
             }
         }
@@ -213,12 +215,12 @@ impl Actor {
 
     async fn try_drain(&mut self, life: &Incarnation, limit: Instant) -> Option<()> {
         while Instant::now() < limit {
-            let (asked, queue) = (self.now(), QUEUE.to_owned());
+            let (started_at, queue) = (self.now(), QUEUE.to_owned());
             let request = rpc::QueueStatsRequest { queue };
-            let stats = self.ask(life, QUEUE, request, method!(queue_stats));
+            let stats = self.call_with_retries(life, QUEUE, request, method!(queue_stats));
             let stats = stats.await.ok()?;
             if stats.free + stats.taken + stats.delayed == 0 {
-                self.tell(QUEUE, asked, RecipeEvent::Job(JobEvent::Drained));
+                self.tell(QUEUE, started_at, RecipeEvent::Job(JobEvent::Drained));
                 break;
             }
             let jobs = self.claim_from_pipeline(life, RATE_LIMIT).await?;
@@ -232,7 +234,7 @@ impl Actor {
 
     /// Pushes a job with random options. A `capacity` of 0 means that of the policy.
     async fn push_to_pipeline(&mut self, life: &Incarnation, key: &str, capacity: u64) {
-        let (asked, name) = (self.now(), self.unique());
+        let (started_at, name) = (self.now(), self.unique());
         let payload = Payload {
             name: name.clone(),
             is_follow_up: false,
@@ -253,9 +255,11 @@ impl Actor {
             }],
             capacity,
         };
-        let pushed = self.ask(life, QUEUE, request, method!(push_jobs)).await;
+        let pushed = self
+            .call_with_retries(life, QUEUE, request, method!(push_jobs))
+            .await;
         if let Some((job, event)) = pushed.ok().and_then(|mut it| it.jobs.pop()).zip(event) {
-            self.tell(job.id, asked, RecipeEvent::Job(event));
+            self.tell(job.id, started_at, RecipeEvent::Job(event));
         }
     }
 
@@ -265,7 +269,7 @@ impl Actor {
         life: &Incarnation,
         most: u32,
     ) -> Option<Vec<rpc::Job>> {
-        let asked = self.now();
+        let started_at = self.now();
         let request = rpc::NextJobsRequest {
             queue: QUEUE.to_owned(),
             most: Some(most),
@@ -277,7 +281,7 @@ impl Actor {
             isolate: true,
             ..rpc::NextJobsRequest::default()
         };
-        let next = self.ask(life, QUEUE, request, method!(next_jobs));
+        let next = self.call_with_retries(life, QUEUE, request, method!(next_jobs));
         let jobs = next.await.ok()?.jobs;
         for job in &jobs {
             let delivered = JobEvent::Delivered(Delivery {
@@ -286,14 +290,14 @@ impl Actor {
                 is_isolated: job.isolated,
                 jobs: jobs.len(),
             });
-            self.tell(&job.id, asked, RecipeEvent::Job(delivered));
+            self.tell(&job.id, started_at, RecipeEvent::Job(delivered));
         }
         Some(jobs)
     }
 
     /// Starts, fails or postpones a job. Returns `None` unless the call succeeds.
     async fn report(&mut self, life: &Incarnation, job: &rpc::Job, report: Report) -> Option<()> {
-        let (asked, queue) = (self.now(), QUEUE.to_owned());
+        let (started_at, queue) = (self.now(), QUEUE.to_owned());
         let (id, fencing_token) = (job.id.clone(), job.fencing_token);
         let is_confirmed = match report {
             Report::Start => {
@@ -302,7 +306,7 @@ impl Actor {
                     id,
                     fencing_token,
                 };
-                let started = self.ask(life, QUEUE, request, method!(start_job));
+                let started = self.call_with_retries(life, QUEUE, request, method!(start_job));
                 started.await.is_ok()
             }
             Report::Fail => {
@@ -312,7 +316,7 @@ impl Actor {
                     fencing_token,
                     ..rpc::FailJobRequest::default()
                 };
-                let failed = self.ask(life, QUEUE, request, method!(fail_job));
+                let failed = self.call_with_retries(life, QUEUE, request, method!(fail_job));
                 failed.await.is_ok()
             }
             Report::Postpone => {
@@ -322,7 +326,7 @@ impl Actor {
                     fencing_token,
                     delay_ms: self.rng.random_range(1..=100),
                 };
-                let returned = self.ask(life, QUEUE, request, method!(return_job));
+                let returned = self.call_with_retries(life, QUEUE, request, method!(return_job));
                 returned.await.is_ok()
             }
         };
@@ -331,7 +335,7 @@ impl Actor {
             report,
             is_confirmed,
         };
-        self.tell(&job.id, asked, RecipeEvent::Job(reported));
+        self.tell(&job.id, started_at, RecipeEvent::Job(reported));
         is_confirmed.then_some(())
     }
 
@@ -344,7 +348,7 @@ impl Actor {
             queue: QUEUE.to_owned(),
             jobs: jobs.iter().map(|job| self.done(job, most)).collect(),
         };
-        let done = self.ask(life, QUEUE, request, method!(acknowledge_jobs));
+        let done = self.call_with_retries(life, QUEUE, request, method!(acknowledge_jobs));
         match done.await {
             Ok(_) => {}
             Err(NoResponse::Unknown) => return None,

@@ -35,7 +35,7 @@ fn instances(found: FindServiceResponse) -> Found {
 impl Actor {
     /// Stays registered for the lifetime of a stream.
     pub(super) async fn attend_by_call(&mut self, life: &Incarnation, directory: &'static str) {
-        let (asked, id) = (self.now(), self.unique());
+        let (started_at, id) = (self.now(), self.unique());
         // The name is unique, so the value adds no information.
         let request = match directory {
             GROUP => HoldRequest {
@@ -59,7 +59,7 @@ impl Actor {
             return;
         };
         let name = format!("{directory}/{id}");
-        let there = self.recipe_op(&name, asked, RecipeEvent::There(id.clone()));
+        let there = self.recipe_op(&name, started_at, RecipeEvent::There(id.clone()));
         let mut belief = HoldRecord::new(&self.context.recorder, [there]);
         self.look_by_call(life, directory).await;
         self.use_it(life, &mut belief, || call.is_safe()).await;
@@ -67,7 +67,7 @@ impl Actor {
         let Ok(mut found) = self.watch_by_call(life, directory).await else {
             return;
         };
-        let asked = self.now();
+        let started_at = self.now();
         drop(call);
         let gone = async {
             while let Some(found) = found.next().await {
@@ -79,31 +79,31 @@ impl Actor {
         };
         match timeout(CLEANUP_TIMEOUT, gone).await {
             Ok(true) => {
-                self.tell(&name, asked, RecipeEvent::Gone(id));
+                self.tell(&name, started_at, RecipeEvent::Gone(id));
                 self.look_by_call(life, directory).await;
             }
             // The stream that reported it has failed.
             Ok(false) => {}
-            Err(_) => self.tell(&name, asked, RecipeEvent::Overlooked),
+            Err(_) => self.tell(&name, started_at, RecipeEvent::Overlooked),
         }
     }
 
     async fn look_by_call(&mut self, life: &Incarnation, directory: &'static str) {
-        let (asked, name) = (self.now(), directory.to_owned());
+        let (started_at, name) = (self.now(), directory.to_owned());
         let found = match directory {
             GROUP => {
                 let request = ListGroupRequest { group: name };
-                let listed = self.ask(life, GROUP, request, method!(list_group));
+                let listed = self.call_with_retries(life, GROUP, request, method!(list_group));
                 listed.await.map(members)
             }
             _ => {
                 let request = FindServiceRequest { service: name };
-                let found = self.ask(life, SERVICE, request, method!(find_service));
+                let found = self.call_with_retries(life, SERVICE, request, method!(find_service));
                 found.await.map(instances)
             }
         };
         if let Ok(found) = found {
-            self.tell(directory, asked, RecipeEvent::Found(found));
+            self.tell(directory, started_at, RecipeEvent::Found(found));
         }
     }
 
@@ -116,33 +116,35 @@ impl Actor {
         let name = directory.to_owned();
         if directory == GROUP {
             let request = ListGroupRequest { group: name };
-            let listed = self.ask(life, GROUP, request, method!(watch_group));
+            let listed = self.call_with_retries(life, GROUP, request, method!(watch_group));
             let listed = listed.await?.filter_map(async |listed| listed.ok());
             return Ok(listed.map(members).boxed());
         }
         let request = FindServiceRequest { service: name };
-        let found = self.ask(life, SERVICE, request, method!(watch_service));
+        let found = self.call_with_retries(life, SERVICE, request, method!(watch_service));
         let found = found.await?.filter_map(async |found| found.ok());
         Ok(found.map(instances).boxed())
     }
 
     /// Closes a private barrier, waits at it, and opens it.
     pub(super) async fn pass_barrier(&mut self, life: &Incarnation) {
-        let (asked, value) = (self.now(), self.unique());
+        let (started_at, value) = (self.now(), self.unique());
         let barrier = format!("{BARRIERS}/{value}");
         let request = BarrierRequest {
             barrier: barrier.clone(),
         };
-        let closed = self.ask(life, BARRIERS, request.clone(), method!(close_barrier));
+        let closed =
+            self.call_with_retries(life, BARRIERS, request.clone(), method!(close_barrier));
         if closed.await.is_err() {
             return;
         }
         // Record the closed barrier as the presence of a member.
         let name = format!("{barrier}/{value}");
-        let closed = self.recipe_op(&name, asked, RecipeEvent::There(value.clone()));
+        let closed = self.recipe_op(&name, started_at, RecipeEvent::There(value.clone()));
         let mut closed = HoldRecord::new(&self.context.recorder, [closed]);
-        let asked = self.now();
-        let waiting = self.ask(life, BARRIERS, request.clone(), method!(wait_at_barrier));
+        let started_at = self.now();
+        let waiting =
+            self.call_with_retries(life, BARRIERS, request.clone(), method!(wait_at_barrier));
         let Ok(mut waiting) = waiting.await else {
             return;
         };
@@ -151,17 +153,17 @@ impl Actor {
         };
         let found = (!told.open).then(|| (value.clone(), value));
         let found = RecipeEvent::Found(found.into_iter().collect());
-        self.tell(&barrier, asked, found);
+        self.tell(&barrier, started_at, found);
         closed.is_held(|| true);
         drop(closed);
-        let opened = self.ask(life, BARRIERS, request, method!(open_barrier));
+        let opened = self.call_with_retries(life, BARRIERS, request, method!(open_barrier));
         if opened.await.is_err() {
             return;
         }
-        let asked = self.now();
+        let started_at = self.now();
         let opens = async { while let Ok(Some(_)) = waiting.message().await {} };
         if timeout(CLEANUP_TIMEOUT, opens).await.is_err() {
-            self.tell(name, asked, RecipeEvent::Overlooked);
+            self.tell(name, started_at, RecipeEvent::Overlooked);
         }
     }
 }

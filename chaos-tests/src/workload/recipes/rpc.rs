@@ -20,7 +20,7 @@ use crate::history::{Nanos, RecipeEvent};
 /// A `baton.v1` client for one member.
 pub type Baton = BatonClient<Connection>;
 
-/// Turns a method of [`Baton`] into the closure that [`Actor::ask`] calls for each attempt.
+/// Turns a method of [`Baton`] into the closure that [`Actor::call_with_retries`] calls for each attempt.
 macro_rules! method {
     ($name:ident) => {
         |mut baton, request| async move { baton.$name(request).await }
@@ -142,7 +142,7 @@ impl Actor {
         name: &str,
         mut request: HoldRequest,
     ) -> Option<Call> {
-        let asked = self.now();
+        let started_at = self.now();
         request.ttl_ms = self.rng.random_range(TTL_MS);
         let member = self.context.any_member(&mut self.rng);
         let baton = life.process.baton(member);
@@ -151,7 +151,7 @@ impl Actor {
         match self.wait(name, held).await {
             Ok(call) => call,
             Err(status) => {
-                self.refused(name, asked, &status);
+                self.refused(name, started_at, &status);
                 None
             }
         }
@@ -159,7 +159,7 @@ impl Actor {
 
     /// Tries members in turn until one responds. All attempts carry the same idempotency key. Some responses are deliberately
     /// dropped.
-    pub(super) async fn ask<Q: Clone, A, F>(
+    pub(super) async fn call_with_retries<Q: Clone, A, F>(
         &mut self,
         life: &Incarnation,
         name: &str,
@@ -169,7 +169,7 @@ impl Actor {
     where
         F: Future<Output = Result<Response<A>, Status>> + Send,
     {
-        let asked = self.now();
+        let started_at = self.now();
         let mut id = self.unique();
         let mut is_heard = self.rng.random_range(0..4) > 0;
         for attempt in 0..TRIES {
@@ -185,7 +185,7 @@ impl Actor {
             match timeout(ATTEMPT_TIMEOUT, response).await {
                 Ok(Ok(response)) if is_heard => return Ok(response.into_inner()),
                 Ok(Err(status)) if is_refusal(&status) => {
-                    self.refused(name, asked, &status);
+                    self.refused(name, started_at, &status);
                     // A rejection, for example by a learner, says nothing about earlier attempts.
                     return Err(match attempt {
                         0 => NoResponse::Refused,
@@ -203,7 +203,7 @@ impl Actor {
     }
 
     /// Records a rejection that no fault explains.
-    fn refused(&self, name: &str, asked: Nanos, status: &Status) {
+    fn refused(&self, name: &str, started_at: Nanos, status: &Status) {
         let is_of_server = std::error::Error::source(status).is_none();
         let is_own = match status.code() {
             Code::InvalidArgument => status.message().starts_with("baton: "),
@@ -214,7 +214,7 @@ impl Actor {
             _ => status.message().contains("baton-request-id"),
         };
         if is_own {
-            self.tell(name, asked, RecipeEvent::Refused(status.to_string()));
+            self.tell(name, started_at, RecipeEvent::Refused(status.to_string()));
         }
     }
 }

@@ -23,24 +23,24 @@ impl Actor {
         &mut self,
         life: &Incarnation,
         names: &[&str],
-        asked: Nanos,
+        started_at: Nanos,
         grant: &Grant,
         share: Share,
     ) {
-        let mut belief = self.belief(names, asked, grant.token().revision(), share);
+        let mut belief = self.belief(names, started_at, grant.token().revision(), share);
         self.use_it(life, &mut belief, || grant.is_held()).await;
     }
 
     pub(super) async fn take_permits(&mut self, life: &Incarnation) -> Done {
         let title = format!("s{}", self.rng.random_range(0..2));
         let name = format!("permits/{title}");
-        let asked = self.now();
-        let at = |error| ("permits", asked, error);
+        let started_at = self.now();
+        let at = |error| ("permits", started_at, error);
         let semaphore = life.session.semaphore(&title, PERMITS).map_err(at)?;
         if self.rng.random_range(0..12) == 0 {
             let limit = self.rng.random_range(1..=5);
             // Until acknowledged, the change may take effect at any time.
-            let mut set = self.recipe_op(&name, asked, RecipeEvent::Limit(limit));
+            let mut set = self.recipe_op(&name, started_at, RecipeEvent::Limit(limit));
             let done = semaphore.set_limit(limit).await;
             set.told = done.as_ref().map_or(Nanos::MAX, |()| self.now());
             drop(HoldRecord::new(&self.context.recorder, [set]));
@@ -59,12 +59,12 @@ impl Actor {
         let believed = if self.carelessly { wanted + 2 } else { wanted };
         let grant = permit.grant();
         let token = grant.token().revision();
-        let mut belief = self.belief(&[&name], asked, token, Share::Permits(believed));
+        let mut belief = self.belief(&[&name], started_at, token, Share::Permits(believed));
         if self.rng.random_range(0..3) == 0
             && let Ok(slots) = permit.slots().await
         {
             let slots: Vec<_> = slots.iter().map(|slot| format!("{name}/{slot}")).collect();
-            let mut slots = self.belief(&slots, asked, token, Share::Alone);
+            let mut slots = self.belief(&slots, started_at, token, Share::Alone);
             belief.recipe_ops.append(&mut slots.recipe_ops);
         }
         self.use_it(life, &mut belief, || grant.is_held()).await;
@@ -78,8 +78,8 @@ impl Actor {
 
     pub(super) async fn lock(&mut self, life: &Incarnation) -> Done {
         let name = *LOCKS.choose(&mut self.rng).unwrap_or(&LOCKS[0]);
-        let (asked, session) = (self.now(), &life.session);
-        let at = |error| ("locks", asked, error);
+        let (started_at, session) = (self.now(), &life.session);
+        let at = |error| ("locks", started_at, error);
         let is_tried = self.rng.random_range(0..4) == 0;
         // Only multi-locks can be misused.
         let kind = match self.carelessly {
@@ -96,7 +96,7 @@ impl Actor {
                     false => self.wait("locks", lock.lock()).await,
                 };
                 if let Some(guard) = guard.map_err(at)? {
-                    self.use_grant(life, &[name], asked, guard.grant(), Share::Alone)
+                    self.use_grant(life, &[name], started_at, guard.grant(), Share::Alone)
                         .await;
                 }
                 Ok(())
@@ -111,7 +111,7 @@ impl Actor {
                     false => self.wait("locks", lock.lock()).await,
                 };
                 if let Some(guard) = guard.map_err(at)? {
-                    self.use_grant(life, &names, asked, guard.grant(), Share::Alone)
+                    self.use_grant(life, &names, started_at, guard.grant(), Share::Alone)
                         .await;
                 }
                 Ok(())
@@ -120,33 +120,33 @@ impl Actor {
     }
 
     async fn read(&mut self, life: &Incarnation, name: &str) -> Result<(), Error> {
-        let asked = self.now();
+        let started_at = self.now();
         let lock = life.session.rw_lock(name);
         let Some(guard) = self.wait("locks", lock.read()).await? else {
             return Ok(());
         };
-        self.use_grant(life, &[name], asked, guard.grant(), Share::Read)
+        self.use_grant(life, &[name], started_at, guard.grant(), Share::Read)
             .await;
         if self.rng.random()
             && let Ok(guard) = guard.try_upgrade().await?
         {
-            self.use_grant(life, &[name], asked, guard.grant(), Share::Alone)
+            self.use_grant(life, &[name], started_at, guard.grant(), Share::Alone)
                 .await;
         }
         Ok(())
     }
 
     async fn write(&mut self, life: &Incarnation, name: &str) -> Result<(), Error> {
-        let asked = self.now();
+        let started_at = self.now();
         let lock = life.session.rw_lock(name);
         let Some(guard) = self.wait("locks", lock.write()).await? else {
             return Ok(());
         };
-        self.use_grant(life, &[name], asked, guard.grant(), Share::Alone)
+        self.use_grant(life, &[name], started_at, guard.grant(), Share::Alone)
             .await;
         if self.rng.random() {
             let guard = guard.downgrade().await?;
-            self.use_grant(life, &[name], asked, guard.grant(), Share::Read)
+            self.use_grant(life, &[name], started_at, guard.grant(), Share::Read)
                 .await;
         }
         Ok(())
@@ -184,11 +184,11 @@ impl Actor {
                 share = if request.read { Share::Read } else { share };
             }
         }
-        let asked = self.now();
+        let started_at = self.now();
         let Some(call) = self.hold(life, &names[0], request.clone()).await else {
             return;
         };
-        self.count_on(life, asked, &names, share, &call).await;
+        self.count_on(life, started_at, &names, share, &call).await;
         if call.is_safe() {
             return;
         }
@@ -196,9 +196,9 @@ impl Actor {
         request.session = call.session;
         request.fencing_token = call.held.fencing_token;
         request.wait_ms = Some(0);
-        let asked = self.now();
+        let started_at = self.now();
         if let Some(call) = self.hold(life, &names[0], request).await {
-            self.count_on(life, asked, &names, share, &call).await;
+            self.count_on(life, started_at, &names, share, &call).await;
         }
     }
 
@@ -206,12 +206,12 @@ impl Actor {
     async fn count_on(
         &mut self,
         life: &Incarnation,
-        asked: Nanos,
+        started_at: Nanos,
         names: &[String],
         share: Share,
         call: &Call,
     ) {
-        let mut belief = self.belief(names, asked, call.held.fencing_token, share);
+        let mut belief = self.belief(names, started_at, call.held.fencing_token, share);
         match self.rng.random_range(0..20) {
             0 => belief.lasts(life.ttl, || call.is_safe()).await,
             _ => self.use_it(life, &mut belief, || call.is_safe()).await,
@@ -219,8 +219,8 @@ impl Actor {
     }
 
     pub(super) async fn lead(&mut self, life: &Incarnation) -> Done {
-        let asked = self.now();
-        let at = |error| ("leaderships", asked, error);
+        let started_at = self.now();
+        let at = |error| ("leaderships", started_at, error);
         let election = life.session.election(ELECTION);
         let leadership = match self.rng.random_range(0..4) {
             0 => self.wait("leaderships", election.campaign("")).await,
@@ -232,12 +232,18 @@ impl Actor {
         let Some(leadership) = leadership.map_err(at)? else {
             return Ok(());
         };
-        self.use_grant(life, &[ELECTION], asked, leadership.grant(), Share::Alone)
-            .await;
+        self.use_grant(
+            life,
+            &[ELECTION],
+            started_at,
+            leadership.grant(),
+            Share::Alone,
+        )
+        .await;
         let successors = election.successors().await.unwrap_or_default();
         let successors = successors.iter().map(|candidate| candidate.session);
         let successor: Option<SessionId> = successors.choose(&mut self.rng);
-        let asked = self.now();
+        let started_at = self.now();
         let handed_over = match successor {
             // Resign without a successor.
             _ if self.carelessly => leadership.resign().await,
@@ -245,7 +251,7 @@ impl Actor {
             None => return Ok(()),
         };
         match handed_over {
-            Ok(revision) => self.tell(ELECTION, asked, RecipeEvent::HandedOver(revision)),
+            Ok(revision) => self.tell(ELECTION, started_at, RecipeEvent::HandedOver(revision)),
             Err(Error::NoSuccessor { .. } | Error::Lost(LossReason::DeadlinePassed)) => {}
             Err(error) => return Err(at(error)),
         }

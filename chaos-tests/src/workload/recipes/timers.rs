@@ -23,19 +23,28 @@ impl Actor {
             delay_ms: DELAY_MS,
             ..Default::default()
         };
-        let _ = self.ask(life, QUEUE, push, method!(push_job)).await;
+        let _ = self
+            .call_with_retries(life, QUEUE, push, method!(push_job))
+            .await;
 
-        let asked = self.now();
+        let started_at = self.now();
         let take = rpc::TakeJobsRequest {
             queue: QUEUE.to_owned(),
             most: 1,
             ..Default::default()
         };
-        if let Ok(taken) = self.ask(life, QUEUE, take, method!(take_jobs)).await {
-            self.tell(QUEUE, asked, RecipeEvent::Polled(!taken.jobs.is_empty()));
+        if let Ok(taken) = self
+            .call_with_retries(life, QUEUE, take, method!(take_jobs))
+            .await
+        {
+            self.tell(
+                QUEUE,
+                started_at,
+                RecipeEvent::Polled(!taken.jobs.is_empty()),
+            );
         }
 
-        let asked = self.now();
+        let started_at = self.now();
         let acquire = rpc::AcquireRateRequest {
             limiter: LIMITER.to_owned(),
             limit: 1,
@@ -44,10 +53,10 @@ impl Actor {
             ..Default::default()
         };
         if let Ok(permit) = self
-            .ask(life, LIMITER, acquire, method!(acquire_rate))
+            .call_with_retries(life, LIMITER, acquire, method!(acquire_rate))
             .await
         {
-            self.tell(LIMITER, asked, RecipeEvent::Polled(permit.acquired));
+            self.tell(LIMITER, started_at, RecipeEvent::Polled(permit.acquired));
         }
     }
 }

@@ -238,7 +238,7 @@ impl Administrator {
         }
         requests.insert(0, auth::role(&role.name));
         for request in requests {
-            if !self.ask(request).await {
+            if !self.send(request).await {
                 return self.remove(&role.name).await;
             }
         }
@@ -254,7 +254,7 @@ impl Administrator {
                     name: role.user.to_owned(),
                     role: role.name.clone(),
                 };
-                if !self.ask(request.into()).await {
+                if !self.send(request.into()).await {
                     return self.remove(&role.name).await;
                 }
                 role.user = any(&USERS, &mut self.rng);
@@ -278,7 +278,7 @@ impl Administrator {
                 auth::grant_permission(&role.name, given)
             }
         };
-        if self.ask(request).await {
+        if self.send(request).await {
             self.roles.push(role);
         } else {
             self.remove(&role.name).await;
@@ -286,7 +286,7 @@ impl Administrator {
     }
 
     /// Sends a request and returns whether it definitely succeeded.
-    async fn ask(&mut self, request: Request) -> bool {
+    async fn send(&mut self, request: Request) -> bool {
         let outcome = self.client.call(request).await;
         if !matches!(outcome, Outcome::Ok(_)) {
             self.client.move_to(self.context.any_member(&mut self.rng));

@@ -65,7 +65,7 @@ struct RoundOptions {
     /// Maximum number of responses.
     messages: u32,
     /// Probability of a progress request after each response.
-    asks: f64,
+    progress_probability: f64,
     /// The longest pause between two messages.
     pause: Duration,
 }
@@ -99,7 +99,7 @@ impl Watcher {
             } else {
                 u32::MAX
             },
-            asks: [0.0, 0.05, 0.3][rng.random_range(0..3)],
+            progress_probability: [0.0, 0.05, 0.3][rng.random_range(0..3)],
             pause: match rng.random_range(0..6) {
                 0 => SLOW,
                 1..=2 => Duration::from_millis(20),
@@ -269,8 +269,8 @@ impl Watcher {
             if self.context.stopped() {
                 break;
             }
-            if self.rng.random_bool(manner.asks) {
-                stream.ask_progress();
+            if self.rng.random_bool(manner.progress_probability) {
+                stream.request_progress();
             }
             let left = manner.until - Instant::now();
             let step = left.min(Duration::from_millis(250));
@@ -317,7 +317,7 @@ impl Watcher {
                     }
                     advance(cursors, open, &watchers, &response);
                 }
-                Ok(None) => stream.ask_progress(),
+                Ok(None) => stream.request_progress(),
                 Err(_) => return,
             }
         }

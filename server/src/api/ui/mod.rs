@@ -121,12 +121,12 @@ fn respond(request: &Request<RequestBody>, members: &Members) -> HttpResponse {
 }
 
 impl File {
-    fn respond(&self, asked: &HeaderMap, policy: &str) -> HttpResponse {
+    fn respond(&self, request_headers: &HeaderMap, policy: &str) -> HttpResponse {
         // Browsers cache the CSP with the file, so the ETag must cover both.
         let tag = xxh3_64(self.text.as_bytes()) ^ xxh3_64(policy.as_bytes());
         let tag = format!("\"{tag:016x}\"");
         let names = |header: HeaderName, name: &str| {
-            let values = asked.get_all(header).into_iter();
+            let values = request_headers.get_all(header).into_iter();
             let mut values = values.filter_map(|value| value.to_str().ok());
             values.any(|value| value.contains(name))
         };

@@ -330,20 +330,20 @@ impl V2 {
         name: &str,
         body: Result<Bytes, BodyError>,
     ) -> Result<HttpResponse, HttpError> {
-        let asked: User = parse(body)?;
+        let requested: User = parse(body)?;
         let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
-        if asked.user != name {
+        if requested.user != name {
             return Err(invalid("User JSON name does not match the name in the URL"));
         }
-        let grants = !items(&asked.grant).is_empty() || !items(&asked.revoke).is_empty();
-        let has_roles = !items(&asked.roles).is_empty();
+        let grants = !items(&requested.grant).is_empty() || !items(&requested.revoke).is_empty();
+        let has_roles = !items(&requested.roles).is_empty();
         if grants && has_roles {
             return Err(invalid("User JSON contains both roles and grant/revoke"));
         }
         let known = self.user(name);
-        let password = match asked.password.is_empty() {
+        let password = match requested.password.is_empty() {
             true => None,
-            false => Some(self.hash(asked.password.clone()).await?),
+            false => Some(self.hash(requested.password.clone()).await?),
         };
         let (mut user, status, index) = match known {
             Some(_) if has_roles => {
@@ -351,13 +351,13 @@ impl V2 {
                 return Err(refuse(StatusCode::CONFLICT, why));
             }
             Some((known, index)) => {
-                let ungranted = items(&asked.revoke).iter();
+                let ungranted = items(&requested.revoke).iter();
                 let mut ungranted = ungranted.filter(|role| !items(&known.roles).contains(role));
                 if let Some(role) = ungranted.next() {
                     let why = format!("auth: Revoking ungranted role {role} for user {name}");
                     return Err(refuse(StatusCode::CONFLICT, why));
                 }
-                let roles = changed(&known.roles, &asked.grant, &asked.revoke, |role| {
+                let roles = changed(&known.roles, &requested.grant, &requested.revoke, |role| {
                     format!("auth: Granting duplicate role {role} for user {name}")
                 })?;
                 // etcd distinguishes an empty list from a missing one.
@@ -371,7 +371,7 @@ impl V2 {
                     User {
                         password,
                         roles,
-                        ..asked
+                        ..requested
                     },
                     StatusCode::OK,
                     index,
@@ -388,7 +388,10 @@ impl V2 {
                     true => StatusCode::OK,
                     false => StatusCode::CREATED,
                 };
-                let mut user = User { password, ..asked };
+                let mut user = User {
+                    password,
+                    ..requested
+                };
                 add_root_role(&mut user);
                 (user, status, 0)
             }
@@ -405,13 +408,13 @@ impl V2 {
         name: &str,
         body: Result<Bytes, BodyError>,
     ) -> Result<HttpResponse, HttpError> {
-        let asked: Role = parse(body)?;
+        let requested: Role = parse(body)?;
         let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
-        if asked.role != name {
+        if requested.role != name {
             return Err(invalid("Role JSON name does not match the name in the URL"));
         }
-        let grants = !is_empty(&asked.grant) || !is_empty(&asked.revoke);
-        if grants && !is_empty(&Some(asked.permissions.clone())) {
+        let grants = !is_empty(&requested.grant) || !is_empty(&requested.revoke);
+        if grants && !is_empty(&Some(requested.permissions.clone())) {
             return Err(invalid(
                 "Role JSON contains both permissions and grant/revoke",
             ));
@@ -421,15 +424,15 @@ impl V2 {
         }
         let (role, status, index) = match self.role(name) {
             None if grants => return Err(no_role(name)),
-            None => (asked, StatusCode::CREATED, 0),
+            None => (requested, StatusCode::CREATED, 0),
             Some(_) if !grants => {
                 let why = format!("auth: Role {name} already exists.");
                 return Err(refuse(StatusCode::CONFLICT, why));
             }
             Some((known, index)) => {
                 let before = &known.permissions.kv;
-                let more = asked.grant.unwrap_or_default().kv;
-                let less = asked.revoke.unwrap_or_default().kv;
+                let more = requested.grant.unwrap_or_default().kv;
+                let less = requested.revoke.unwrap_or_default().kv;
                 let duplicate = |kind: &'static str| {
                     move |path: &str| format!("auth: Granting duplicate {kind} permission {path}")
                 };

@@ -133,17 +133,17 @@ impl V2 {
         };
         let query = request.uri.query().unwrap_or_default();
         let form = Form::read(&body, query.as_bytes())?;
-        let asked = Request::read(&request.method, key.clone(), &form, now(&self.core))?;
+        let parsed = Request::read(&request.method, key.clone(), &form, now(&self.core))?;
         let mut users = self.auth.revision();
         let caller = self.caller(request).await;
         let unauthorized = || request_error(error::UNAUTHORIZED, "Insufficient credentials");
         let caller = caller.ok_or_else(unauthorized)?;
         let access = self.access_of(request).await.ok_or_else(unauthorized)?;
-        let (is_write, is_recursive) = asked.required_access();
+        let (is_write, is_recursive) = parsed.required_access();
         if !access.allows(path, is_write, is_recursive) {
             return Err(unauthorized());
         }
-        match asked {
+        match parsed {
             Request::Get {
                 is_recursive,
                 is_current,

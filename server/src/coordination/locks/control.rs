@@ -81,17 +81,17 @@ impl Coordinator {
             pair.lease != 0 && (fencing_token == 0 || pair.create_revision == fencing_token)
         };
         let holders: Vec<_> = holders.filter(is_meant).collect();
-        let ask = |holder: &&KeyValue| {
+        let put_request = |holder: &&KeyValue| {
             nested(request_release(
                 status.name(),
                 holder,
                 reason.clone().into(),
             ))
         };
-        let mut asked = 0;
+        let mut requested = 0;
         for batch in holders.chunks(REQUEST_BATCH_MAX) {
             let txn = TxnRequest {
-                success: batch.iter().map(ask).collect(),
+                success: batch.iter().map(put_request).collect(),
                 ..TxnRequest::default()
             };
             let ticket = self.rpc.admit_acquisition(caller, txn_cost(&txn)).await?;
@@ -104,19 +104,19 @@ impl Coordinator {
             let written = responses.iter().filter(
                 |response| matches!(&response.response, Some(Response::ResponseTxn(txn)) if txn.succeeded),
             );
-            asked += written.count();
+            requested += written.count();
         }
-        let asked = pb::AskToReleaseResponse {
-            asked: u32::try_from(asked).unwrap_or(u32::MAX),
+        let requested = pb::AskToReleaseResponse {
+            asked: u32::try_from(requested).unwrap_or(u32::MAX),
         };
         if caller.call.is_some() {
             // The server wrote the requests in its own name, so an empty write records the call for deduplication. If the member
             // stops before that write, a retry asks the holders again.
             self.rpc
-                .write(&with_note(caller, &asked), TxnRequest::default())
+                .write(&with_note(caller, &requested), TxnRequest::default())
                 .await?;
         }
-        Ok(asked)
+        Ok(requested)
     }
 
     pub(crate) async fn set_limit(

@@ -29,8 +29,9 @@ impl<'a> ReleaseRequests<'a> {
     pub(crate) async fn next(&mut self) -> Result<pb::ReleaseRequested, RpcError> {
         loop {
             for (key, delivered) in &mut self.keys {
-                let asked = self.core.state().read().mod_revision(key);
-                if asked.is_some_and(|asked| asked > *delivered)
+                let requested_revision = self.core.state().read().mod_revision(key);
+                if requested_revision
+                    .is_some_and(|requested_revision| requested_revision > *delivered)
                     && let Some(request) = Box::pin(scan::pair(self.core, key)).await?
                 {
                     *delivered = request.mod_revision;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use baton_proto::peer::{DataHashRequest, DataHashResponse, call, reply};
 use tokio::time::sleep;
 
-use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, ask_all};
+use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, query_all};
 use crate::config::DataChecks;
 use crate::core::Core;
 use crate::core::scan::{self, ScanError};
@@ -96,7 +96,10 @@ async fn check(core: &Core, enforcer: &mut Enforcer) -> bool {
 async fn compare(core: &Core) -> Comparison {
     let revision = core.state().read().revision();
     let (members, voters) = verdict::members(core);
-    let hashes = ask_all(members, RESPONSE_TIMEOUT, |id| ask(core, id, revision)).await;
+    let hashes = query_all(members, RESPONSE_TIMEOUT, |id| {
+        query_hash(core, id, revision)
+    })
+    .await;
     // The hash depends on the compact revision. A member that has applied another compaction waits for the next check.
     let own = hashes.get(&core.member_id());
     let compact_revision = own.map(|hash| hash.compact_revision);
@@ -114,12 +117,12 @@ async fn compare(core: &Core) -> Comparison {
 }
 
 /// Returns `None` if the member is unreachable or has compacted the revision.
-async fn ask(core: &Core, member: u64, revision: i64) -> Option<DataHashResponse> {
+async fn query_hash(core: &Core, member: u64, revision: i64) -> Option<DataHashResponse> {
     if member == core.member_id() {
         return hash(core, revision).await.ok();
     }
     let question = call::Question::DataHash(DataHashRequest { revision });
-    match core.ask(member, question).await {
+    match core.call_peer(member, question).await {
         Ok(reply::Answer::DataHash(hash)) => Some(hash),
         _ => None,
     }

@@ -9,7 +9,7 @@ use metrics::counter;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, ask_all};
+use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, query_all};
 use crate::base::feature_level;
 use crate::config::DataChecks;
 use crate::core::Core;
@@ -99,8 +99,8 @@ async fn poll_running_hashes(core: &Core, polled: watch::Sender<Responses>) {
             continue;
         }
         let index = core.shared.applied.borrow().map_or(0, |id| id.index);
-        let responses = ask_all(members, POLL_TIMEOUT, |id| {
-            ask(core, id, Kind::Running, index)
+        let responses = query_all(members, POLL_TIMEOUT, |id| {
+            query_hash(core, id, Kind::Running, index)
         })
         .await;
         let comparison = Comparison {
@@ -175,8 +175,8 @@ async fn collect_digests(
     respond(core, Kind::Digest, index).await;
     let took = started.elapsed();
     let members = present.keys().copied().collect();
-    let responses = ask_all(members, took + DIGEST_TIMEOUT, |id| {
-        ask(core, id, Kind::Digest, index)
+    let responses = query_all(members, took + DIGEST_TIMEOUT, |id| {
+        query_hash(core, id, Kind::Digest, index)
     })
     .await;
     Some((responses, took))
@@ -197,7 +197,7 @@ fn report(verdict: &Verdict, members: usize, took: Duration) {
     );
 }
 
-async fn ask(core: &Core, member: u64, kind: Kind, index: u64) -> Option<StateHashResponse> {
+async fn query_hash(core: &Core, member: u64, kind: Kind, index: u64) -> Option<StateHashResponse> {
     if member == core.member_id() {
         return respond(core, kind, index).await;
     }
@@ -205,7 +205,7 @@ async fn ask(core: &Core, member: u64, kind: Kind, index: u64) -> Option<StateHa
         Kind::Running => call::Question::RunningHash(StateHashRequest { index }),
         Kind::Digest => call::Question::StateDigest(StateHashRequest { index }),
     };
-    match core.ask(member, question).await {
+    match core.call_peer(member, question).await {
         Ok(reply::Answer::StateHash(response)) => Some(response),
         _ => None,
     }

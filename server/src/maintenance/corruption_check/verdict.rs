@@ -87,14 +87,14 @@ pub(super) fn members(core: &Core) -> (Vec<u64>, BTreeSet<u64>) {
 }
 
 /// Asks `members` concurrently. Omits those that do not respond within `limit`.
-pub(super) async fn ask_all<T, F: Future<Output = Option<T>>>(
+pub(super) async fn query_all<T, F: Future<Output = Option<T>>>(
     members: Vec<u64>,
     limit: Duration,
-    ask: impl Fn(u64) -> F,
+    query: impl Fn(u64) -> F,
 ) -> BTreeMap<u64, T> {
     let mut calls = Vec::new();
     for member in members {
-        let call = timeout(limit, ask(member));
+        let call = timeout(limit, query(member));
         calls.push(async move { Some((member, call.await.ok()??)) });
     }
     join_all(calls).await.into_iter().flatten().collect()

@@ -9,7 +9,7 @@ use baton_proto::peer::{Hello, MembersResponse, TookPartRequest, call, reply};
 use futures_util::future::join_all;
 
 use super::join_listener::JoinListener;
-use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, ask, members_at};
+use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, members_at, query_peer};
 use super::{BootError, autopilot, discovery};
 use crate::config::{Bootstrap, BootstrapMember, Config, InitialClusterState, member_id};
 use crate::peer::{GrpcNet, PeerNet};
@@ -90,7 +90,7 @@ async fn find_membership(
     let mut last_logged = "";
     let mut known = 0;
     loop {
-        let responses = ask_peers(net, bootstrap).await;
+        let responses = query_peers(net, bootstrap).await;
         let candidates = responses.iter().filter(|it| !is_replaced(&responses, it));
         let mut running = candidates
             .max_by_key(|it| (!it.may_be_old, it.members.len()))
@@ -253,14 +253,14 @@ fn other_members(bootstrap: &Bootstrap) -> impl Iterator<Item = &BootstrapMember
 }
 
 /// Queries the peers for the membership, which is empty while the cluster is forming. Returns the responses that arrive.
-async fn ask_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> Vec<MembersResponse> {
-    let asked = other_members(bootstrap).map(|member| members_at(net, &member.peer_urls));
-    join_all(asked).await.into_iter().flatten().collect()
+async fn query_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> Vec<MembersResponse> {
+    let queries = other_members(bootstrap).map(|member| members_at(net, &member.peer_urls));
+    join_all(queries).await.into_iter().flatten().collect()
 }
 
 /// Whether a peer remembers this member taking part in the cluster.
 async fn is_known_to_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
-    let asked = other_members(bootstrap).map(|member| async {
+    let queries = other_members(bootstrap).map(|member| async {
         let hello = Hello {
             cluster_id: bootstrap.cluster_id,
             from: bootstrap.member_id,
@@ -272,10 +272,10 @@ async fn is_known_to_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
         });
         let reply = async {
             let opened = net.open(member.peer_urls.clone(), hello).await;
-            ask(opened.ok()?, question).await
+            query_peer(opened.ok()?, question).await
         };
         let reply = tokio::time::timeout(QUERY_TIMEOUT, reply).await;
         matches!(reply, Ok(Some(reply::Answer::TookPart(reply))) if reply.took_part)
     });
-    join_all(asked).await.contains(&true)
+    join_all(queries).await.contains(&true)
 }

@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, ask_for_members};
+use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, query_members};
 use super::{BootError, peer_server};
 use crate::api::transport::Server;
 use crate::config::{Bootstrap, Config};
@@ -69,7 +69,7 @@ impl JoinListener {
             if hello.purpose() != Purpose::Offer {
                 continue;
             }
-            match ask(stream).await.filter(&is_meant) {
+            match query_offered(stream).await.filter(&is_meant) {
                 Some(running) if !running.may_be_old => return Some(running),
                 running => old = running.or(old),
             }
@@ -90,12 +90,12 @@ impl JoinListener {
 }
 
 /// Queries the membership over an offered stream, which the peer then treats as an inbound one.
-pub(super) async fn ask(mut offer: PeerStream) -> Option<MembersResponse> {
+pub(super) async fn query_offered(mut offer: PeerStream) -> Option<MembersResponse> {
     let pending = async {
         let kind = Some(frame::Kind::Hello(anonymous_hello()));
         offer.tx.send(Frame { kind }).await.ok()?;
         match offer.rx.next().await?.kind? {
-            frame::Kind::Hello(_) => ask_for_members(offer).await,
+            frame::Kind::Hello(_) => query_members(offer).await,
             _ => None,
         }
     };

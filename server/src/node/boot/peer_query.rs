@@ -23,18 +23,18 @@ pub(super) fn anonymous_hello() -> Hello {
 }
 
 /// Queries the membership. Returns `None` if the peer does not respond or does not support the query.
-pub(super) async fn ask_for_members(stream: PeerStream) -> Option<MembersResponse> {
-    match ask(stream, call::Question::Members(MembersRequest {})).await? {
+pub(super) async fn query_members(stream: PeerStream) -> Option<MembersResponse> {
+    match query_peer(stream, call::Question::Members(MembersRequest {})).await? {
         reply::Answer::Members(members) => Some(members),
         _ => None,
     }
 }
 
-/// Dials `urls` and [queries the membership](ask_for_members).
+/// Dials `urls` and [queries the membership](query_members).
 pub(super) async fn members_at(net: &GrpcNet, urls: &[String]) -> Option<MembersResponse> {
     let response = async {
         let opened = net.open(urls.to_vec(), anonymous_hello()).await;
-        ask_for_members(opened.ok()?).await
+        query_members(opened.ok()?).await
     };
     tokio::time::timeout(QUERY_TIMEOUT, response).await.ok()?
 }
@@ -58,7 +58,10 @@ pub(super) async fn respond(
     }
 }
 
-pub(super) async fn ask(mut stream: PeerStream, question: call::Question) -> Option<reply::Answer> {
+pub(super) async fn query_peer(
+    mut stream: PeerStream,
+    question: call::Question,
+) -> Option<reply::Answer> {
     let call = Call {
         id: 1,
         question: Some(question),

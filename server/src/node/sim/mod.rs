@@ -121,7 +121,7 @@ struct Inner {
     started: Instant,
     trace: DefaultHasher,
     counts: Counts,
-    asked: BTreeMap<(u64, u64), VecDeque<Call>>,
+    pending_calls: BTreeMap<(u64, u64), VecDeque<Call>>,
     /// The last snapshot each member was sent.
     snapshots: BTreeMap<u64, (Hello, Vec<Frame>)>,
 }
@@ -164,7 +164,7 @@ impl SimNet {
                 started: Instant::now(),
                 trace: DefaultHasher::new(),
                 counts: Counts::default(),
-                asked: BTreeMap::new(),
+                pending_calls: BTreeMap::new(),
                 snapshots: BTreeMap::new(),
             })),
             changed: watch::Sender::new(()),
@@ -393,19 +393,19 @@ impl SimNet {
         if let Some(frame::Kind::Call(call)) = &frame.kind
             && mishaps.replayed > 0.0
         {
-            let asked = inner.asked.entry((from, to)).or_default();
+            let pending = inner.pending_calls.entry((from, to)).or_default();
             // A replayed renewal would extend an abandoned lease.
             let is_renewal = matches!(call.question, Some(call::Question::LeaseRenew(_)));
             if is_repeatable(call) && !is_renewal {
-                asked.push_back(call.clone());
-                if asked.len() > REPLAY_BUFFER_LEN {
-                    asked.pop_front();
+                pending.push_back(call.clone());
+                if pending.len() > REPLAY_BUFFER_LEN {
+                    pending.pop_front();
                 }
             }
-            let remembered = asked.len();
+            let remembered = pending.len();
             if remembered > 0 && inner.roll(mishaps.replayed) {
                 let which = inner.rng.random_range(0..remembered);
-                let mut call = inner.asked[&(from, to)][which].clone();
+                let mut call = inner.pending_calls[&(from, to)][which].clone();
                 call.id |= REPLAY_ID_FLAG;
                 inner.counts.replayed += 1;
                 return Delivery::Behind(call);

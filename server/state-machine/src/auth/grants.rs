@@ -264,7 +264,7 @@ mod tests {
                 })
                 .collect();
             let (key, end) = range(&mut random, &keys);
-            let asked = KeyRange::new(key, end);
+            let requested = KeyRange::new(key, end);
             let is_granted = |key: &[u8]| {
                 let mut granted = roles.iter().flatten();
                 granted.any(|(from, to)| KeyRange::new(from.clone(), to.clone()).contains(key))
@@ -277,9 +277,13 @@ mod tests {
             candidates.push(Bytes::from_static(b"zz"));
             let each = candidates
                 .iter()
-                .filter(|key| asked.contains(key) || *key == asked.start())
+                .filter(|key| requested.contains(key) || *key == requested.start())
                 .all(|key| is_granted(key));
-            assert_eq!(cover(spans.iter(), &asked), each, "{roles:?} {asked:?}");
+            assert_eq!(
+                cover(spans.iter(), &requested),
+                each,
+                "{roles:?} {requested:?}"
+            );
             if each {
                 allowed += 1;
             } else {

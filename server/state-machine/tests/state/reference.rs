@@ -240,8 +240,8 @@ impl Model {
             kvs.push(KeyValue::default());
         }
         kvs.iter().all(|kv| {
-            let asked = compare.target_union.clone();
-            let ordering = match (compare.target(), asked) {
+            let expected = compare.target_union.clone();
+            let ordering = match (compare.target(), expected) {
                 (CompareTarget::Version, Some(TargetUnion::Version(n))) => kv.version.cmp(&n),
                 (CompareTarget::Version, _) => kv.version.cmp(&0),
                 (CompareTarget::Create, Some(TargetUnion::CreateRevision(n))) => {

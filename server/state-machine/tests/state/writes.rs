@@ -53,9 +53,9 @@ fn version_and_create_revision_restart_after_a_delete() {
 fn a_put_reports_the_previous_pair_only_if_asked() {
     let mut world = World::new();
     world.apply(put("a", "1"));
-    let asked = with_previous(put("a", "2"));
+    let request = with_previous(put("a", "2"));
     let before = world.kv("a");
-    let Ok(Response::Put(response)) = world.apply(asked).outcome else {
+    let Ok(Response::Put(response)) = world.apply(request).outcome else {
         panic!("rejected")
     };
     assert_eq!(response.prev_kv, Some(before));

@@ -95,7 +95,7 @@ impl Worker {
     }
 
     /// Waits until the worker has these numbers of shards to keep and to release, and returns both.
-    async fn until_has(&self, kept: usize, asked: usize) -> [Vec<pb::OwnedShard>; 2] {
+    async fn until_has(&self, kept: usize, to_release: usize) -> [Vec<pb::OwnedShard>; 2] {
         let mut found = [Vec::new(), Vec::new()];
         until("the worker's shards", async || {
             let Ok(response) = self.sync().await else {
@@ -105,7 +105,7 @@ impl Worker {
             found = shards
                 .partition::<Vec<_>, _>(|it| !it.release_requested)
                 .into();
-            (found[0].len(), found[1].len()) == (kept, asked)
+            (found[0].len(), found[1].len()) == (kept, to_release)
         })
         .await;
         found
@@ -144,8 +144,8 @@ async fn pair(client: &Client) -> (Worker, Worker, Vec<pb::OwnedShard>) {
     let a = Worker::join(client, "a").await;
     a.until_has(4, 0).await;
     let b = Worker::join(client, "b").await;
-    let [_, asked] = a.until_has(2, 2).await;
-    a.release(asked).await;
+    let [_, to_release] = a.until_has(2, 2).await;
+    a.release(to_release).await;
     let [owned, _] = b.until_has(2, 0).await;
     (a, b, owned)
 }
@@ -156,13 +156,13 @@ async fn a_shard_moves_only_after_its_release_and_gets_a_higher_token() {
     let a = Worker::join(fixture.client(), "a").await;
     let [all, _] = a.until_has(4, 0).await;
     let b = Worker::join(fixture.client(), "b").await;
-    let [kept, asked] = a.until_has(2, 2).await;
+    let [kept, to_release] = a.until_has(2, 2).await;
     assert!(kept.iter().all(|shard| all.contains(shard)));
     assert_eq!(b.sync().await.expect("a sync").shards, []);
-    a.release(asked.clone()).await;
+    a.release(to_release.clone()).await;
     let [moved, _] = b.until_has(2, 0).await;
-    assert_eq!(names(&moved), names(&asked));
-    assert!(moved[0].fencing_token > asked[0].fencing_token);
+    assert_eq!(names(&moved), names(&to_release));
+    assert!(moved[0].fencing_token > to_release[0].fencing_token);
 }
 
 #[tokio::test]
@@ -240,8 +240,8 @@ async fn a_drained_worker_hands_back_its_shards() {
     };
     let drained = baton(fixture.client()).drain_shard_worker(drain).await;
     assert!(drained.expect("a drain").into_inner().is_member);
-    let [_, asked] = b.until_has(0, 2).await;
-    b.release(asked).await;
+    let [_, to_release] = b.until_has(0, 2).await;
+    b.release(to_release).await;
     a.until_has(4, 0).await;
     assert_eq!(failures(fixture.client()).await, []);
 }
@@ -281,8 +281,11 @@ async fn removed_shards_are_handed_back_and_added_ones_granted() {
         ..Default::default()
     };
     assert!(configure(fixture.client(), config).await.expect("a change"));
-    let [kept, asked] = a.until_has(2, 1).await;
-    assert_eq!((names(&kept), names(&asked)), (vec!["1", "x"], vec!["0"]));
+    let [kept, to_release] = a.until_has(2, 1).await;
+    assert_eq!(
+        (names(&kept), names(&to_release)),
+        (vec!["1", "x"], vec!["0"])
+    );
 }
 
 #[tokio::test]

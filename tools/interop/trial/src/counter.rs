@@ -29,12 +29,12 @@ pub fn are_given_once(mut all: Vec<Numbers>) -> Result<(), String> {
             ));
         }
     }
-    let mut last_asked = i64::MIN;
+    let mut last_requested_at = i64::MIN;
     for numbers in &all {
-        if numbers.given < last_asked {
+        if numbers.given < last_requested_at {
             return Err(format!("a later request got a lower range: {numbers:?}"));
         }
-        last_asked = last_asked.max(numbers.asked);
+        last_requested_at = last_requested_at.max(numbers.asked);
     }
     Ok(())
 }

@@ -310,9 +310,9 @@ impl Contender {
                 });
                 return Ok(());
             }
-            ["permitted", asked, given] => {
+            ["permitted", requested_at, given] => {
                 report.permitted.push(Permit {
-                    asked: asked.parse()?,
+                    asked: requested_at.parse()?,
                     given: given.parse()?,
                 });
                 return Ok(());
@@ -335,12 +335,12 @@ impl Contender {
                 report.works.push((work.parse()?, result));
                 return Ok(());
             }
-            ["took", first, end, asked, given] => {
+            ["took", first, end, requested_at, given] => {
                 report.numbers.push(Numbers {
                     who,
                     first: first.parse()?,
                     end: end.parse()?,
-                    asked: asked.parse()?,
+                    asked: requested_at.parse()?,
                     given: given.parse()?,
                 });
                 return Ok(());

@@ -157,16 +157,16 @@ impl Actor {
     async fn use_session(&mut self, session: &Session, end: Instant) {
         self.client = self.context.recorder.next_client();
         while !self.context.stopped() && Instant::now() < end {
-            let (wanted, asked) = (Wanted::draw(&mut self.rng), self.now());
+            let (wanted, started_at) = (Wanted::draw(&mut self.rng), self.now());
             let request = session.begin(wanted.request.clone());
-            let used = self.use_hold(session, &wanted, &request, asked).await;
+            let used = self.use_hold(session, &wanted, &request, started_at).await;
             let released = match &used {
                 Err(status) if has_ended_id(status) => Ok(()),
                 _ => session.release(request.id).await,
             };
             session.forget(request.id);
             for status in [used.err(), released.err()].into_iter().flatten() {
-                self.rejected(&wanted, asked, &status);
+                self.rejected(&wanted, started_at, &status);
             }
             self.context.rest(&mut self.rng).await;
         }
@@ -178,7 +178,7 @@ impl Actor {
         session: &Session,
         wanted: &Wanted,
         request: &pb::AcquireRequest,
-        asked: Nanos,
+        started_at: Nanos,
     ) -> Result<(), Status> {
         let id = request.id;
         if self.rng.random_range(0..8) == 0 {
@@ -201,7 +201,7 @@ impl Actor {
         let Some(fencing_token) = self.wait(&wanted.names[0], acquired).await? else {
             return Ok(());
         };
-        let mut belief = self.belief(&wanted.names, asked, fencing_token, wanted.share);
+        let mut belief = self.belief(&wanted.names, started_at, fencing_token, wanted.share);
         let time = self.time_to_hold(session, id);
         belief.lasts(time, || session.is_held(id)).await;
         // An eviction does not wait for the holder, so the work ends first.
@@ -231,7 +231,7 @@ impl Actor {
     }
 
     /// Records an error that the protocol does not allow for.
-    fn rejected(&self, wanted: &Wanted, asked: Nanos, status: &Status) {
+    fn rejected(&self, wanted: &Wanted, started_at: Nanos, status: &Status) {
         let is_expected = match reason(status) {
             Some(Reason::SessionExpired | Reason::StaleHoldId) => true,
             Some(Reason::Busy) => wanted.request.no_wait,
@@ -241,7 +241,7 @@ impl Actor {
         };
         if !is_expected {
             let refusal = RecipeEvent::Refused(status.to_string());
-            self.tell(&wanted.names[0], asked, refusal);
+            self.tell(&wanted.names[0], started_at, refusal);
         }
     }
 }

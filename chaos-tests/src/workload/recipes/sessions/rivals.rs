@@ -23,8 +23,8 @@ impl Actor {
             6 => self.take_permits(life).await,
             _ => self.lead(life).await,
         };
-        if let Err((name, asked, error)) = done {
-            self.failed(name, asked, &error);
+        if let Err((name, started_at, error)) = done {
+            self.failed(name, started_at, &error);
         }
     }
 
@@ -33,7 +33,7 @@ impl Actor {
         let Ok(session) = Session::open(&life.process.client, life.ttl).await else {
             return;
         };
-        let (name, asked) = (LOCKS[self.rng.random_range(0..LOCKS.len())], self.now());
+        let (name, started_at) = (LOCKS[self.rng.random_range(0..LOCKS.len())], self.now());
         let connection = life.process.line(self.context.any_member(&mut self.rng));
         let request = LockRequest {
             name: name.into(),
@@ -46,7 +46,7 @@ impl Actor {
             Some(read.ok()?.into_inner().kvs.first()?.create_revision)
         };
         if let Ok(Some(token)) = timeout(life.ttl, locked).await {
-            let mut belief = self.belief(&[name], asked, token, Share::Alone);
+            let mut belief = self.belief(&[name], started_at, token, Share::Alone);
             self.use_it(life, &mut belief, || session.is_alive()).await;
         }
     }

@@ -16,7 +16,7 @@ use crate::history::{Record, Recorder, ShardEvent, ShardWork};
 pub struct Ownership {
     /// Once it has passed, it never moves again.
     pub deadline: Instant,
-    pub is_asked: bool,
+    pub release_requested: bool,
     pub is_revoked: bool,
 }
 
@@ -46,11 +46,11 @@ impl Running {
         let (all, now) = (self.0.lock(), Instant::now());
         let is_undisputed = |it: &Entitlement| {
             let Ownership {
-                is_asked,
+                release_requested,
                 is_revoked,
                 ..
             } = *it.ownership.borrow();
-            !is_asked && !is_revoked && now < it.deadline()
+            !release_requested && !is_revoked && now < it.deadline()
         };
         let undisputed = all.iter().filter(|(_, it)| is_undisputed(it));
         (
@@ -132,7 +132,7 @@ impl Drop for Work {
                 token,
                 from: self.recorder.time_of(self.from),
                 until: self.recorder.time_of(until),
-                was_asked: ownership.is_asked,
+                was_asked: ownership.release_requested,
                 was_revoked: ownership.is_revoked,
             })));
         }

@@ -163,17 +163,17 @@ impl Worker {
             };
             for owned in response.shards {
                 let id = (owned.shard.clone(), owned.fencing_token);
-                let is_asked = owned.release_requested;
+                let release_requested = owned.release_requested;
                 let ownership = gone.remove(&id).unwrap_or_else(|| {
                     let (ownership, changes) = watch::channel(Ownership {
                         deadline,
-                        is_asked,
+                        release_requested,
                         is_revoked: false,
                     });
                     works.push(self.work(owned, changes, SmallRng::from_rng(&mut rng)));
                     ownership
                 });
-                ownership.send_modify(|it| it.is_asked |= is_asked);
+                ownership.send_modify(|it| it.release_requested |= release_requested);
                 listed.insert(id, ownership);
             }
             for ownership in gone.into_values() {
@@ -226,7 +226,7 @@ impl Worker {
     ) -> Result<(), Status> {
         let session = &self.session;
         let mut work = Work::start(&self.running, session, &self.id, &owned, ownership);
-        work.until(|it| it.is_asked || it.is_revoked).await;
+        work.until(|it| it.release_requested || it.is_revoked).await;
         if !self.context.stopped() && rng.random_range(0..100) < STUBBORN {
             // Like a worker that never hears of the revocation, it leaves the end of the ownership to the leader.
             if work.until(|_| false).await.is_revoked {

@@ -101,12 +101,12 @@ fn without(jobs: &[JobId], skipped: Vec<String>) -> Vec<JobId> {
 fn report(
     context: &Context,
     verb: &str,
-    asked: &[JobId],
+    requested: &[JobId],
     changed: &[JobId],
     missing: &str,
 ) -> Result<()> {
     let mut seen: BTreeSet<&JobId> = changed.iter().collect();
-    let skipped = asked.iter().filter(|id| seen.insert(id));
+    let skipped = requested.iter().filter(|id| seen.insert(id));
     let skipped: Vec<String> = skipped.map(JobId::to_string).collect();
     if context.output.is_json() {
         json_line(|json| {

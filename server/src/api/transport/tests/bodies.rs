@@ -145,10 +145,10 @@ async fn expect_100_continue_is_honored_unless_the_body_is_too_long() {
     };
     let mut client = connect(echo()).await;
     client.write_all(head(5).as_bytes()).await.unwrap();
-    let asked = "HTTP/1.1 100 Continue\r\n\r\n";
-    let mut response = vec![0; asked.len()];
+    let interim = "HTTP/1.1 100 Continue\r\n\r\n";
+    let mut response = vec![0; interim.len()];
     client.read_exact(&mut response).await.unwrap();
-    assert_eq!(String::from_utf8(response).unwrap(), asked);
+    assert_eq!(String::from_utf8(response).unwrap(), interim);
     client.write_all(b"hello").await.unwrap();
     client.write_all(head(LIMIT + 1).as_bytes()).await.unwrap();
     let mut responses = String::new();
@@ -198,9 +198,9 @@ async fn a_pending_handler_is_dropped_when_the_client_disconnects() {
         })
     });
     for mut client in Client::both(handler).await {
-        let asking = tokio::spawn(async move { client.post(declared(1)).await.status() });
+        let request_task = tokio::spawn(async move { client.post(declared(1)).await.status() });
         let watched = begun.recv().await.unwrap();
-        asking.abort();
+        request_task.abort();
         watched.await.unwrap_err();
     }
 }

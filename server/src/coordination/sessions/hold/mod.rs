@@ -414,7 +414,7 @@ impl Hold {
         let mut requests = ReleaseRequests::new(self.coordinator.core(), keys, fencing_token);
         loop {
             match requests.next().await {
-                Ok(asked) => self.send(responses, Event::ReleaseRequested(asked)).await,
+                Ok(request) => self.send(responses, Event::ReleaseRequested(request)).await,
                 Err(error) => return error,
             }
         }

@@ -83,7 +83,7 @@ impl Joiner {
         loop {
             // A cluster that has outgrown the join addresses still dials this member's predecessor.
             if let Ok(offer) = offers.try_recv()
-                && let Some(cluster) = join_listener::ask(offer).await
+                && let Some(cluster) = join_listener::query_offered(offer).await
                 && cluster.configured_token == self.token
             {
                 urls.extend(peer_urls_in(&cluster));

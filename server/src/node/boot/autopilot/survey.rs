@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout};
 
-use crate::node::boot::peer_query::{QUERY_TIMEOUT, anonymous_hello, ask};
+use crate::node::boot::peer_query::{QUERY_TIMEOUT, anonymous_hello, query_peer};
 use crate::peer::{GrpcNet, PeerNet};
 
 /// Pause between two rounds.
@@ -74,7 +74,7 @@ async fn send(net: &GrpcNet, url: &str, request: &JoinRequest) -> Result<JoinRes
     let response = async {
         let opened = net.open(vec![url.to_owned()], anonymous_hello()).await;
         let stream = opened.map_err(|error| error.to_string())?;
-        match ask(stream, call::Question::Join(request.clone())).await {
+        match query_peer(stream, call::Question::Join(request.clone())).await {
             Some(reply::Answer::Join(response)) => Ok(response),
             Some(_) => Err("the peer does not support autopilot".to_owned()),
             None => Err("the connection closed".to_owned()),

@@ -116,10 +116,10 @@ async fn confirm(net: &GrpcNet, own: &Imported<'_>) -> Result<Vec<Bytes>, BootEr
         } else {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
-        let asked = awaited
+        let queries = awaited
             .iter()
             .map(|id| members_at(net, &nodes[id].peer_urls));
-        for (id, response) in awaited.iter().zip(join_all(asked).await) {
+        for (id, response) in awaited.iter().zip(join_all(queries).await) {
             let Some(response) = response else { continue };
             if response.cluster_id != own.identity.cluster_id {
                 return Err(differs(own, *id, response.migration).into());

@@ -61,7 +61,7 @@ fn an_attempt_expires_at_its_deadline_and_not_before() {
 
 #[test]
 fn the_limit_of_the_policy_is_enforced_only_for_a_worker_that_asks() {
-    for asks in [false, true] {
+    for enforces in [false, true] {
         let mut world = world();
         world.set_policy(Policy {
             time_limit_ms: Some(500),
@@ -69,9 +69,9 @@ fn the_limit_of_the_policy_is_enforced_only_for_a_worker_that_asks() {
         });
         world.step_after(0, push([job("a")]));
         let jobs = world
-            .step_after(0, claim_with(|it| it.enforce_time_limit = asks))
+            .step_after(0, claim_with(|it| it.enforce_time_limit = enforces))
             .jobs;
-        assert_eq!(world.expires(MINUTE, &jobs), asks);
+        assert_eq!(world.expires(MINUTE, &jobs), enforces);
     }
 }
 

@@ -33,9 +33,9 @@ pub async fn by_recipes(client: &Client, session: Session, name: &str, turns: us
         };
         let result = session.run_once(place)?.run(work).await?;
         println!("got {turn} {}", String::from_utf8_lossy(&result));
-        let asked = now();
+        let requested_at = now();
         let end = numbers.add(3).await?;
-        println!("took {} {end} {asked} {}", end - 3, now());
+        println!("took {} {end} {requested_at} {}", end - 3, now());
     }
     session.close().await.context("close the session")
 }
@@ -81,13 +81,18 @@ pub async fn by_calls(mut baton: BatonClient<Channel>, name: &str, turns: usize)
         ensure!(latch.missing == 0 && barrier.open, "did not wait");
         println!("met {turn} {arrived} {}", now());
         gather_by_calls(&mut baton, &format!("{name}-{turn}-group"), turn).await?;
-        let asked = now();
+        let requested_at = now();
         let numbers = pb::CountRequest {
             counter: name.to_owned(),
             add: 3,
         };
         let taken = baton.count(numbers).await?.into_inner();
-        println!("took {} {} {asked} {}", taken.before, taken.value, now());
+        println!(
+            "took {} {} {requested_at} {}",
+            taken.before,
+            taken.value,
+            now()
+        );
     }
     Ok(())
 }

@@ -104,9 +104,9 @@ pub async fn a_service_by_calls(
 pub async fn a_rate(client: &Client, name: &str, turns: usize) -> Result<()> {
     let limiter = RateLimiter::new(client, name, RATE.0, RATE.1)?;
     for _ in 0..turns {
-        let asked = now();
+        let requested_at = now();
         limiter.acquire().await?;
-        println!("permitted {asked} {}", now());
+        println!("permitted {requested_at} {}", now());
     }
     Ok(())
 }
