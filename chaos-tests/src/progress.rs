@@ -112,7 +112,7 @@ impl View {
             self.look(&mut tally, &mut faults);
             let line = self.line(&mut tally);
             for step in faults {
-                say(&format!("{}\n", told(&step)));
+                say(&format!("{}\n", format_step(&step)));
             }
             let stage = self.stage.lock().0;
             if said.0 != Some(stage) || said.1.elapsed() >= PLAIN_LINE_INTERVAL {
@@ -193,7 +193,7 @@ pub fn say(text: &str) {
 }
 
 /// Formats a step of a fault as one line.
-fn told(step: &FaultStep) -> String {
+fn format_step(step: &FaultStep) -> String {
     let (word, why) = match &step.phase {
         Phase::Installing => ("begins", ""),
         Phase::Proved(why) => ("is proved", why.as_str()),
@@ -373,6 +373,9 @@ mod tests {
         let Record::Fault(step) = fault(0, Phase::Skipped("no XFS here".into())) else {
             unreachable!()
         };
-        assert_eq!(told(&step), "  0.000 s  one way m2 is SKIPPED: no XFS here");
+        assert_eq!(
+            format_step(&step),
+            "  0.000 s  one way m2 is SKIPPED: no XFS here"
+        );
     }
 }

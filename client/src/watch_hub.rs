@@ -416,12 +416,12 @@ impl Hub {
         Ok(())
     }
 
-    /// Runs `tell` on a watch, and pauses the watch if that filled its mailbox.
-    fn pause_if(&mut self, server_id: i64, id: u64, tell: impl FnOnce(&mut Watch) -> bool) {
+    /// Runs `notify` on a watch, and pauses the watch if that filled its mailbox.
+    fn pause_if(&mut self, server_id: i64, id: u64, notify: impl FnOnce(&mut Watch) -> bool) {
         let Some(watch) = self.watches.get_mut(&id) else {
             return;
         };
-        if tell(watch) {
+        if notify(watch) {
             watch.state = State::Paused;
             self.cancel(server_id);
         }

@@ -15,9 +15,9 @@ const USAGE: u8 = 64;
 pub fn run_program<A: Parser>(run: fn(A) -> Result<Outcome>) -> ExitCode {
     if cfg!(panic = "abort") {
         // In such a build a panic aborts the harness before it can write a verdict.
-        let tell = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            tell(panic);
+            previous_hook(panic);
             fsfreeze::thaw_everything();
             let outcome = Outcome::HarnessError;
             eprintln!("{outcome}");

@@ -148,16 +148,16 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// Runs the seeds in order and passes each result to `tell`.
+    /// Runs the seeds in order and passes each result to `report`.
     pub fn work(
         &self,
         options: &RunOptions,
-        mut tell: impl FnMut(&SeedResult) -> Result<()>,
+        mut report: impl FnMut(&SeedResult) -> Result<()>,
     ) -> Result<()> {
         for number in 0..self.count {
             let seed = self.from + number * self.stride;
             let line = options.run(&generate::plan(seed), &name(seed));
-            tell(&line.unwrap_or_else(|error| SeedResult::failed(seed, format!("{error:#}"))))?;
+            report(&line.unwrap_or_else(|error| SeedResult::failed(seed, format!("{error:#}"))))?;
         }
         Ok(())
     }
@@ -191,13 +191,13 @@ pub struct WorkerPool {
 }
 
 impl WorkerPool {
-    /// Runs the seeds in processes that `worker` configures. Calls `tell` with each result, and with `None` at each tick.
+    /// Runs the seeds in processes that `worker` configures. Calls `report` with each result, and with `None` at each tick.
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
     pub fn share(
         &self,
         seeds: Seeds,
         worker: impl Fn(&Seeds) -> Result<Command> + Sync,
-        mut tell: impl FnMut(&Total, Option<&SeedResult>),
+        mut report: impl FnMut(&Total, Option<&SeedResult>),
     ) -> Result<Total> {
         let mut total = Total::default();
         let worker = &worker;
@@ -216,9 +216,9 @@ impl WorkerPool {
                 match lines.recv_timeout(self.tick) {
                     Ok(line) => {
                         total.add(&line);
-                        tell(&total, Some(&line));
+                        report(&total, Some(&line));
                     }
-                    Err(RecvTimeoutError::Timeout) => tell(&total, None),
+                    Err(RecvTimeoutError::Timeout) => report(&total, None),
                     Err(RecvTimeoutError::Disconnected) => break,
                 }
             }
@@ -248,7 +248,7 @@ fn supervise(
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()?;
-        let told = read_results(
+        let reported = read_results(
             child
                 .stdout
                 .take()
@@ -261,7 +261,7 @@ fn supervise(
                 .context("the worker process has no stderr")?,
         );
         let hangs = loop {
-            match told.recv_timeout(limit) {
+            match reported.recv_timeout(limit) {
                 Ok(line) => {
                     share.take_first();
                     // A send fails only if the receiver is gone.
@@ -404,17 +404,17 @@ mod tests {
             limit: Duration::from_secs(timeout_s),
             tick: Duration::from_secs(60),
         };
-        let mut told = Vec::new();
-        let tell = |_: &Total, line: Option<&SeedResult>| {
-            told.extend(line.map(|line| (line.seed, line.outcome(), line.wrong())));
+        let mut reported = Vec::new();
+        let report = |_: &Total, line: Option<&SeedResult>| {
+            reported.extend(line.map(|line| (line.seed, line.outcome(), line.wrong())));
         };
-        let total = pool.share(SEEDS, |share| Ok(worker(share, at)), tell);
+        let total = pool.share(SEEDS, |share| Ok(worker(share, at)), report);
         let total = total.expect("processes");
         assert_eq!(total.campaign.episodes.len(), 7);
-        let all: BTreeSet<u64> = told.iter().map(|(seed, _, _)| *seed).collect();
+        let all: BTreeSet<u64> = reported.iter().map(|(seed, _, _)| *seed).collect();
         assert_eq!(all, (10..17).collect());
-        told.retain(|(_, outcome, _)| *outcome != Outcome::Valid);
-        told
+        reported.retain(|(_, outcome, _)| *outcome != Outcome::Valid);
+        reported
     }
 
     #[test]

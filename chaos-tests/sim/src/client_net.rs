@@ -204,7 +204,7 @@ impl ClientNet {
                 let mut unheard = [0; 1024];
                 while from_client.read(&mut unheard).await.is_ok_and(|n| n > 0) {}
             };
-            let is_told = async {
+            let is_notified = async {
                 self.lit(member).await;
                 let delay_ms = self.shared.lock().rng.random_range(0..RESET_DELAY_MAX_MS);
                 tokio::time::sleep(Duration::from_millis(delay_ms)).await;
@@ -213,7 +213,7 @@ impl ClientNet {
             tokio::select! {
                 biased;
                 () = gives_up => {}
-                () = is_told => {}
+                () = is_notified => {}
             }
         }
     }

@@ -207,7 +207,7 @@ pub struct Cluster {
     control: Control,
     invariants: Invariants,
     rng: SmallRng,
-    told: Vec<(Option<RaftPosition>, Millis)>,
+    recorded: Vec<(Option<RaftPosition>, Millis)>,
     harness_panics: Vec<String>,
     _alone: MutexGuard<'static, ()>,
 }
@@ -257,7 +257,7 @@ impl Cluster {
             excuses: Arc::default(),
         };
         Ok(Self {
-            told: vec![(None, 0); machines.len()],
+            recorded: vec![(None, 0); machines.len()],
             harness_panics: Vec::new(),
             world,
             clients,
@@ -363,7 +363,7 @@ impl Cluster {
             });
             seen.last = last;
             seen.ready = ready;
-            self.tell(index, last, now);
+            self.record_status(index, last, now);
             for (member, sample) in std::mem::take(&mut self.invariants.samples) {
                 let event = MemberEvent::StateHash {
                     index: sample.id.index,
@@ -385,16 +385,16 @@ impl Cluster {
     }
 
     /// Records a member's status when it changes, and periodically.
-    fn tell(&mut self, index: usize, last: Option<RaftPosition>, now: Millis) {
+    fn record_status(&mut self, index: usize, last: Option<RaftPosition>, now: Millis) {
         let Some(last) = last else { return };
-        let (told, at) = self.told[index];
-        let is_news = told.is_none_or(|told| {
-            (told.start, told.leads, told.term) != (last.start, last.leads, last.term)
+        let (recorded, at) = self.recorded[index];
+        let is_news = recorded.is_none_or(|recorded| {
+            (recorded.start, recorded.leads, recorded.term) != (last.start, last.leads, last.term)
         });
         if !is_news && now - at < STATUS_EVERY {
             return;
         }
-        self.told[index] = (Some(last), now);
+        self.recorded[index] = (Some(last), now);
         let machine = &self.machines[index];
         let core = machine.process.as_ref().and_then(|p| p.vitals().core);
         let revision = core.map_or(0, |core| core.state().read().revision());

@@ -64,12 +64,12 @@ impl Sim {
         }
         if let Some(plan) = &self.plan {
             let line = self.options().run(&read_json(plan)?, "sim-replay")?;
-            return told(&line);
+            return print_run(&line);
         }
         if let Some(seed) = self.seed {
             let plan = generate::plan(seed);
             let line = self.options().run(&plan, &campaign::name(seed))?;
-            return told(&line);
+            return print_run(&line);
         }
         let pool = WorkerPool {
             jobs: self.jobs,
@@ -80,7 +80,7 @@ impl Sim {
         let total = pool.share(
             self.seeds(),
             |share| self.command(share),
-            |total, line| progress.tell(total, line),
+            |total, line| progress.report(total, line),
         )?;
         progress.end(&total)?;
         let mut out = stdout().lock();
@@ -126,9 +126,9 @@ impl Sim {
 }
 
 /// Prints the result of a single run, with all of its counters.
-fn told(line: &SeedResult) -> Result<Outcome> {
+fn print_run(line: &SeedResult) -> Result<Outcome> {
     let mut out = stdout().lock();
-    tell(line, &mut out)?;
+    print_result(line, &mut out)?;
     for judgement in &line.summary.verdict.judgements {
         for (fact, count) in &judgement.facts {
             writeln!(out, "  {}/{fact}: {count}", judgement.checker)?;
@@ -140,7 +140,7 @@ fn told(line: &SeedResult) -> Result<Outcome> {
     Ok(line.outcome())
 }
 
-fn tell(line: &SeedResult, out: &mut impl Write) -> std::io::Result<()> {
+fn print_result(line: &SeedResult, out: &mut impl Write) -> std::io::Result<()> {
     writeln!(out, "seed {}: {}", line.seed, line.outcome())?;
     for what in line.wrong() {
         writeln!(out, "  {what}")?;
@@ -157,7 +157,7 @@ struct Progress {
     /// Periodic checkpoint of the results, in case the campaign is interrupted.
     file: PathBuf,
     is_terminal: bool,
-    told: Instant,
+    reported_at: Instant,
     written: Instant,
 }
 
@@ -169,28 +169,28 @@ impl Progress {
             file: out.join("sim-campaign.json"),
             written: Instant::now(),
             is_terminal: stderr().is_terminal(),
-            told: Instant::now(),
+            reported_at: Instant::now(),
         }
     }
 
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
-    fn tell(&mut self, total: &Total, line: Option<&SeedResult>) {
+    fn report(&mut self, total: &Total, line: Option<&SeedResult>) {
         let mut err = stderr().lock();
         // A failure to print progress must not fail the campaign.
         if let Some(line) = line.filter(|line| line.outcome() != Outcome::Valid) {
             if self.is_terminal {
                 let _ = writeln!(err);
             }
-            let _ = tell(line, &mut err);
+            let _ = print_result(line, &mut err);
         }
         if self.written.elapsed() >= PROGRESS_INTERVAL {
             self.written = Instant::now();
             let _ = self.save(total);
         }
-        if !self.is_terminal && self.told.elapsed() < PROGRESS_INTERVAL {
+        if !self.is_terminal && self.reported_at.elapsed() < PROGRESS_INTERVAL {
             return;
         }
-        self.told = Instant::now();
+        self.reported_at = Instant::now();
         let episodes = &total.campaign.episodes;
         let bad = episodes.iter().filter(|e| e.outcome != Outcome::Valid);
         let text = format!(

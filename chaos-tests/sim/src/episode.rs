@@ -144,7 +144,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
              faults are healed, every member serves requests again.",
         ),
     };
-    let mut judgement = cluster.run(plan.duration_ms + REST_MS, driver.tell())?;
+    let mut judgement = cluster.run(plan.duration_ms + REST_MS, driver.drive())?;
     judge(&cluster, &mut judgement);
     let recorder = cluster.recorder().clone();
     recorder.add(Record::Judged(judgement));
@@ -187,7 +187,7 @@ struct Driver {
 }
 
 impl Driver {
-    async fn tell(mut self) -> Judgement {
+    async fn drive(mut self) -> Judgement {
         let everyone: Vec<Member> = (1..=self.plan.members).collect();
         for member in 1..=self.plan.voters() {
             self.control.order(member, ProcessCommand::Start).await;

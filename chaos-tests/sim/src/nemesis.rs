@@ -196,7 +196,7 @@ impl Nemesis {
 }
 
 impl Injection {
-    fn tell(&self, phase: Phase) {
+    fn record_phase(&self, phase: Phase) {
         let recorder = &self.nemesis.recorder;
         recorder.add(Record::Fault(FaultStep {
             fault: self.number,
@@ -240,12 +240,12 @@ impl Injection {
         self.members = self.resolve(target);
         self.members.sort_unstable();
         if self.members.is_empty() {
-            self.tell(Phase::Idle(
+            self.record_phase(Phase::Idle(
                 "no member matches the target at present".into(),
             ));
             return false;
         }
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         true
     }
 
@@ -259,11 +259,11 @@ impl Injection {
         while Instant::now() < self.until {
             tokio::time::sleep_until(self.until.min(Instant::now() + POLL_INTERVAL)).await;
             if count() > before {
-                self.tell(Phase::Proved(format!("{what}: {}", count() - before)));
+                self.record_phase(Phase::Proved(format!("{what}: {}", count() - before)));
                 return self.hold().await;
             }
         }
-        self.tell(without_effect(&format!("no {what}")));
+        self.record_phase(without_effect(&format!("no {what}")));
     }
 
     fn net(&self, of: fn(Counts) -> u64) -> impl Fn() -> u64 + use<> {
@@ -294,14 +294,14 @@ impl Injection {
     }
 
     fn heal_links(&self) {
-        self.tell(Phase::Healing);
+        self.record_phase(Phase::Healing);
         self.nemesis.change(|active| {
             active.cut.remove(&self.number);
             active.clients.remove(&self.number);
             active.delay.remove(&self.number);
             active.mishaps.remove(&self.number);
         });
-        self.tell(Phase::Healed("all links are restored".into()));
+        self.record_phase(Phase::Healed("all links are restored".into()));
     }
 
     async fn hold_cut(&self) {
@@ -311,7 +311,7 @@ impl Injection {
 
     /// Ends intermittent partitions.
     fn end_cuts(&self, stalled: u64) {
-        self.tell(match stalled {
+        self.record_phase(match stalled {
             0 => without_effect("no stalled messages"),
             _ => Phase::Proved(format!("stalled messages: {stalled}")),
         });
@@ -335,9 +335,9 @@ impl Injection {
 
     /// Restarts all targets at once, as after a site-wide power failure.
     async fn restart_stopped(&self) {
-        self.tell(Phase::Healing);
+        self.record_phase(Phase::Healing);
         self.order_all(ProcessCommand::Start).await;
-        self.tell(Phase::Healed("restarted".into()));
+        self.record_phase(Phase::Healed("restarted".into()));
     }
 
     async fn make(mut self, fault: Fault) {
@@ -376,7 +376,7 @@ impl Injection {
                 if members < 5 {
                     return self.skip("a ring needs five members");
                 }
-                self.tell(Phase::Installing);
+                self.record_phase(Phase::Installing);
                 self.cut(|a, b| {
                     let apart = a.abs_diff(b);
                     apart.min(members - apart) > members / 4
@@ -402,7 +402,7 @@ impl Injection {
             }
             Fault::Swizzle => self.swizzle().await,
             Fault::Delay { ms, jitter_ms } => {
-                self.tell(Phase::Installing);
+                self.record_phase(Phase::Installing);
                 self.nemesis.change(|active| {
                     active.delay.insert(self.number, (ms, jitter_ms));
                 });
@@ -411,7 +411,7 @@ impl Injection {
                 self.heal_links();
             }
             Fault::Loss { percent } => {
-                self.tell(Phase::Installing);
+                self.record_phase(Phase::Installing);
                 let lost = f64::from(percent) / 100.0;
                 let mishaps = FrameFaults {
                     lost,
@@ -426,7 +426,7 @@ impl Injection {
                 twice,
                 replayed,
             } => {
-                self.tell(Phase::Installing);
+                self.record_phase(Phase::Installing);
                 let probability = |of_thousand: u32| f64::from(of_thousand) / 1000.0;
                 let mishaps = FrameFaults {
                     lost: 0.0,
@@ -446,11 +446,11 @@ impl Injection {
                     }
                     self.hold_and_prove("messages on a slow link", self.net(|c| c.slowed))
                         .await;
-                    self.tell(Phase::Healing);
+                    self.record_phase(Phase::Healing);
                     for member in &self.members {
                         self.nemesis.net.set_rate(*member, None);
                     }
-                    self.tell(Phase::Healed("the link's bandwidth is restored".into()));
+                    self.record_phase(Phase::Healed("the link's bandwidth is restored".into()));
                 }
             }
             Fault::Reset { target } => {
@@ -461,13 +461,13 @@ impl Injection {
                     // No target has noticed yet.
                     self.hold_and_prove("broken streams", self.net(|c| c.reset))
                         .await;
-                    self.tell(Phase::Healed("the fault has ended".into()));
+                    self.record_phase(Phase::Healed("the fault has ended".into()));
                 }
             }
             Fault::Kill { target } => {
                 if self.aim(target) {
                     self.order_all(ProcessCommand::Kill).await;
-                    self.tell(Phase::Proved("no process is running".into()));
+                    self.record_phase(Phase::Proved("no process is running".into()));
                     self.hold().await;
                     self.restart_stopped().await;
                 }
@@ -476,7 +476,7 @@ impl Injection {
                 if self.aim(target) {
                     let unsynced = self.unsynced();
                     self.order_all(ProcessCommand::PowerCut).await;
-                    self.tell(Phase::Proved(format!(
+                    self.record_phase(Phase::Proved(format!(
                         "{unsynced} unsynced writes were at risk"
                     )));
                     self.hold().await;
@@ -489,7 +489,7 @@ impl Injection {
                     for member in self.members.clone() {
                         stopped &= self.stop(member).await;
                     }
-                    self.tell(if stopped {
+                    self.record_phase(if stopped {
                         Phase::Proved("the member stopped".into())
                     } else {
                         Phase::Failed("the member did not stop".into())
@@ -509,11 +509,11 @@ impl Injection {
             Fault::Pause { target } => {
                 if self.aim(target) {
                     self.order_all(ProcessCommand::Pause).await;
-                    self.tell(Phase::Proved("the member is paused".into()));
+                    self.record_phase(Phase::Proved("the member is paused".into()));
                     self.hold().await;
-                    self.tell(Phase::Healing);
+                    self.record_phase(Phase::Healing);
                     self.order_all(ProcessCommand::Resume).await;
-                    self.tell(Phase::Healed("the member has resumed".into()));
+                    self.record_phase(Phase::Healed("the member has resumed".into()));
                 }
             }
             Fault::LoseState { target } => self.lose_state(target).await,
@@ -523,9 +523,9 @@ impl Injection {
                     slow_down(Duration::from_millis(ms));
                     let what = format!("fsyncs delayed by {ms} ms");
                     self.hold_and_prove(&what, self.delayed_syncs()).await;
-                    self.tell(Phase::Healing);
+                    self.record_phase(Phase::Healing);
                     slow_down(Duration::ZERO);
-                    self.tell(Phase::Healed("fsyncs are no longer delayed".into()));
+                    self.record_phase(Phase::Healed("fsyncs are no longer delayed".into()));
                 }
             }
             Fault::DiskHang { target } => {
@@ -533,9 +533,9 @@ impl Injection {
                     self.disks().for_each(|disks| disks.hang(true));
                     self.hold_and_prove("blocked fsyncs", self.delayed_syncs())
                         .await;
-                    self.tell(Phase::Healing);
+                    self.record_phase(Phase::Healing);
                     self.disks().for_each(|disks| disks.hang(false));
-                    self.tell(Phase::Healed("fsyncs are no longer blocked".into()));
+                    self.record_phase(Phase::Healed("fsyncs are no longer blocked".into()));
                 }
             }
             Fault::SyncError { target, when } => {
@@ -575,11 +575,11 @@ impl Injection {
     }
 
     fn skip(&self, why: &str) {
-        self.tell(Phase::Skipped(why.to_owned()));
+        self.record_phase(Phase::Skipped(why.to_owned()));
     }
 
     fn idle(&self, why: &str) {
-        self.tell(Phase::Idle(why.to_owned()));
+        self.record_phase(Phase::Idle(why.to_owned()));
     }
 
     /// The disks of the targets.
@@ -612,11 +612,11 @@ impl Injection {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         let replayed = self.members.len();
-        self.tell(Phase::Proved(format!("{replayed} snapshots were replayed")));
+        self.record_phase(Phase::Proved(format!("{replayed} snapshots were replayed")));
         self.hold().await;
-        self.tell(Phase::Healed("the fault has ended".into()));
+        self.record_phase(Phase::Healed("the fault has ended".into()));
     }
 
     /// Splits the cluster into two halves that are connected only through one member.
@@ -630,7 +630,7 @@ impl Injection {
         let half = members.len() / 2;
         let left = members[1..=half].to_vec();
         self.members = vec![bridge];
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         self.cut(|a, b| a != bridge && b != bridge && left.contains(&a) != left.contains(&b));
         self.hold_cut().await;
     }
@@ -650,7 +650,7 @@ impl Injection {
 
     async fn swizzle(&mut self) {
         self.members = self.nemesis.everyone().collect();
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         let count = self.stalls();
         let before = count();
         let mut order = self.members.clone();
@@ -672,7 +672,7 @@ impl Injection {
     }
 
     async fn kill_over_and_over(&mut self, target: Target, longest: Duration) {
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         let mut killed = 0;
         while Instant::now() < self.until {
             self.members = self.resolve(target);
@@ -684,7 +684,7 @@ impl Injection {
                 .random_range(Duration::from_millis(1)..=longest.max(Duration::from_millis(2)));
             tokio::time::sleep(runs).await;
         }
-        self.tell(if killed > 0 {
+        self.record_phase(if killed > 0 {
             Phase::Proved(format!("{killed} processes were killed"))
         } else {
             without_effect("no process was running")
@@ -724,10 +724,10 @@ impl Injection {
         if self.members.is_empty() || others.count() as u64 <= self.nemesis.members / 2 {
             return self.idle("too few other members have their state");
         }
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         self.order_all(ProcessCommand::Kill).await;
         self.disks().for_each(|disks| disks.state.wipe());
-        self.tell(Phase::Proved("the state store was erased".into()));
+        self.record_phase(Phase::Proved("the state store was erased".into()));
         self.hold().await;
         self.restart_stopped().await;
     }
@@ -758,7 +758,7 @@ impl Injection {
         };
         let ended = self.members.iter().zip(&starts).filter(|m| ended(*m));
         let ended = ended.count();
-        self.tell(if ended > 0 {
+        self.record_phase(if ended > 0 {
             Phase::Proved(format!("{ended} processes exited on the error"))
         } else {
             without_effect("no disk I/O happened during the fault")
@@ -806,7 +806,7 @@ impl Injection {
                 }
             }
         }
-        self.tell(if hits > 0 {
+        self.record_phase(if hits > 0 {
             Phase::Proved(format!("failpoint {point} was hit {hits} times"))
         } else {
             without_effect(&format!("failpoint {point} was not hit"))
@@ -821,13 +821,13 @@ impl Injection {
     }
 
     fn record_outcome(&self, outcome: &Outcome) {
-        self.tell(match outcome {
+        self.record_phase(match outcome {
             Outcome::Ok(_) => Phase::Proved("the request succeeded".into()),
             Outcome::Failed(error) | Outcome::Unknown(error) => {
                 without_effect(&format!("the request failed: {}", error.message))
             }
         });
-        self.tell(Phase::Healed("the fault has ended".into()));
+        self.record_phase(Phase::Healed("the fault has ended".into()));
     }
 
     async fn compact(&mut self, behind: i64) {
@@ -835,7 +835,7 @@ impl Injection {
         let Some(member) = self.members.first().copied() else {
             return self.idle("no member is running");
         };
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         let range = pb::RangeRequest {
             key: vec![0].into(),
             limit: 1,
@@ -847,7 +847,7 @@ impl Injection {
         };
         let revision = (revision - behind).max(1);
         if !self.nemesis.witnessed.has(revision, PROCESS_TIMEOUT).await {
-            return self.tell(without_effect(
+            return self.record_phase(without_effect(
                 "no witness has seen the revisions to compact yet",
             ));
         }
@@ -866,14 +866,14 @@ impl Injection {
         };
         self.members = vec![leader, to];
         let target_id = self.nemesis.control.seen(to).id;
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         let outcome = self.call(leader, pb::MoveLeaderRequest { target_id }).await;
         self.record_outcome(&outcome);
     }
 
     async fn rolling_restart(&mut self) {
         self.members = self.nemesis.everyone().collect();
-        self.tell(Phase::Installing);
+        self.record_phase(Phase::Installing);
         let mut restarted = 0;
         for member in self.members.clone() {
             let ran = self.nemesis.control.seen(member).runs;
@@ -882,8 +882,8 @@ impl Injection {
                 restarted += 1;
             }
         }
-        self.tell(Phase::Proved(format!("{restarted} members restarted")));
-        self.tell(Phase::Healed("all members are running again".into()));
+        self.record_phase(Phase::Proved(format!("{restarted} members restarted")));
+        self.record_phase(Phase::Healed("all members are running again".into()));
     }
 }
 

@@ -38,7 +38,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement.count("elements", orders.values().map(Vec::len).sum());
     judgement.count("edges", graph.len());
     for cycle in graph.cycles() {
-        judgement.violated(evidence.told(&cycle));
+        judgement.violated(evidence.format_cycle(&cycle));
     }
     judgement
 }
@@ -242,7 +242,7 @@ impl Evidence {
     }
 
     /// Formats a cycle.
-    fn told(&self, cycle: &Cycle) -> Violation {
+    fn format_cycle(&self, cycle: &Cycle) -> Violation {
         let nodes: Vec<(u64, Dependency)> = cycle
             .nodes
             .iter()

@@ -134,7 +134,7 @@ pub struct Leases {
     /// Leases whose IDs clients know.
     granted: BTreeSet<i64>,
     /// Whether leases may exist whose IDs no client received.
-    untold: bool,
+    has_unknown_ids: bool,
     attached: BTreeMap<i64, BTreeSet<Bytes>>,
     by_key: BTreeMap<Bytes, i64>,
 }
@@ -144,7 +144,7 @@ impl Leases {
     pub fn of(history: &History) -> Self {
         let mut leases = Self {
             granted: BTreeSet::new(),
-            untold: false,
+            has_unknown_ids: false,
             attached: BTreeMap::new(),
             by_key: BTreeMap::new(),
         };
@@ -155,10 +155,10 @@ impl Leases {
                 }
                 (Request::LeaseGrant(request), Outcome::Unknown(_)) => {
                     leases.granted.insert(request.id);
-                    leases.untold |= request.id == 0;
+                    leases.has_unknown_ids |= request.id == 0;
                 }
-                (Request::Lock(request), _) => leases.untold |= request.lease == 0,
-                (Request::Campaign(request), _) => leases.untold |= request.lease == 0,
+                (Request::Lock(request), _) => leases.has_unknown_ids |= request.lease == 0,
+                (Request::Campaign(request), _) => leases.has_unknown_ids |= request.lease == 0,
                 _ => {}
             }
         }
@@ -177,7 +177,7 @@ impl Leases {
             Change::Delete(key) => Some(key),
             Change::Put(_) => None,
         });
-        (self.untold || self.granted.contains(lease))
+        (self.has_unknown_ids || self.granted.contains(lease))
             && gone.clone().count() == changes.len()
             && self
                 .attached

@@ -69,8 +69,8 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
             .or_default()
             .push(observed);
     }
-    for told in observers.values() {
-        judge.observer(told);
+    for reported in observers.values() {
+        judge.observer(reported);
     }
     judge.judgement
 }
@@ -211,9 +211,9 @@ impl Judge {
         }
         self.judgement.count("leaders asked for", 1);
         let first = self.line(name).and_then(|line| line.first_at(revision));
-        let told = kv.map(|kv| (kv.key.clone(), kv.create_revision));
+        let reported = kv.map(|kv| (kv.key.clone(), kv.create_revision));
         let was = first.map(|first| (first.key.clone(), first.token));
-        if told != was {
+        if reported != was {
             let words = |leader: Option<(Bytes, i64)>| {
                 leader.map_or("nobody".into(), |(key, token)| {
                     format!("{} with token {token}", text(&key))
@@ -221,7 +221,7 @@ impl Judge {
             };
             let what = format!(
                 "{} was reported as the leader at revision {revision}, but the leader was {}",
-                words(told),
+                words(reported),
                 words(was)
             );
             let violation = Violation::new(what).by([op.id]).at(op.returned);
@@ -289,9 +289,9 @@ impl Judge {
         }
     }
 
-    fn observer(&mut self, told: &[&Observed]) {
+    fn observer(&mut self, reported: &[&Observed]) {
         let mut before: Option<&Observed> = None;
-        for observed in told {
+        for observed in reported {
             self.judgement.count("observed", 1);
             let is_new = before.is_none_or(|before| before.token != observed.token);
             self.judgement
@@ -319,38 +319,38 @@ impl Judge {
     }
 
     /// Returns the violation, if any, in an observer's notification given its previous one.
-    fn wrong(&self, before: Option<&Observed>, told: &Observed) -> Option<String> {
-        let written = self.values.get(&told.revision).is_some_and(|kv| {
-            kv.key == told.key.as_bytes()
-                && kv.create_revision == told.token
-                && kv.value == told.value.as_bytes()
+    fn wrong(&self, before: Option<&Observed>, reported: &Observed) -> Option<String> {
+        let written = self.values.get(&reported.revision).is_some_and(|kv| {
+            kv.key == reported.key.as_bytes()
+                && kv.create_revision == reported.token
+                && kv.value == reported.value.as_bytes()
         });
         if !written {
             return Some("this value was never written".into());
         }
-        let line = self.lines.get(&told.election)?;
+        let line = self.lines.get(&reported.election)?;
         let first = line
-            .place(told.key.as_bytes(), told.token)
+            .place(reported.key.as_bytes(), reported.token)
             .and_then(|place| place.first);
         let Some(first) = first else {
             return Some("this candidate was never the leader".into());
         };
-        if told.at < self.timing.not_before(first) {
+        if reported.at < self.timing.not_before(first) {
             return Some("this candidate was not the leader yet".into());
         }
         let before = before?;
-        if (told.token, told.revision) <= (before.token, before.revision) {
+        if (reported.token, reported.revision) <= (before.token, before.revision) {
             return Some(format!(
                 "it is not newer than the previous observation, with token {} at revision {}",
                 before.token, before.revision
             ));
         }
         // The compact revision itself is still readable.
-        let could_tell = |revision: i64| !self.compactions.may_reach(revision + 1, told.at);
+        let could_report = |revision: i64| !self.compactions.may_reach(revision + 1, reported.at);
         let skipped = line
             .holders()
-            .filter(|place| before.token < place.token && place.token < told.token)
-            .find(|place| place.end.is_none_or(|end| could_tell(end - 1)));
+            .filter(|place| before.token < place.token && place.token < reported.token)
+            .find(|place| place.end.is_none_or(|end| could_report(end - 1)));
         if let Some(skipped) = skipped {
             return Some(format!(
                 "the observer missed the leader with token {}",
@@ -358,29 +358,35 @@ impl Judge {
             ));
         }
         // Observers never see the values that a candidate had before it became leader.
-        let from = if told.token == before.token {
+        let from = if reported.token == before.token {
             before.revision + 1
         } else {
-            self.value_at(told, first)
+            self.value_at(reported, first)
         };
         let said_by = |observed: &Observed, kv: &KeyValue| {
             kv.create_revision == observed.token && kv.key == observed.key.as_bytes()
         };
         let of_before = self.values.range(before.revision + 1..).map(|(_, kv)| kv);
-        let of_told = self.values.range(from.min(told.revision)..told.revision);
+        let of_reported = self
+            .values
+            .range(from.min(reported.revision)..reported.revision);
         let missed = of_before
-            .filter(|kv| told.token != before.token && said_by(before, kv))
-            .chain(of_told.map(|(_, kv)| kv).filter(|kv| said_by(told, kv)))
-            .find(|kv| could_tell(kv.mod_revision));
+            .filter(|kv| reported.token != before.token && said_by(before, kv))
+            .chain(
+                of_reported
+                    .map(|(_, kv)| kv)
+                    .filter(|kv| said_by(reported, kv)),
+            )
+            .find(|kv| could_report(kv.mod_revision));
         missed.map(|kv| format!("the observer missed the value {}", text(&kv.value)))
     }
 
     /// Returns the revision of the value with which a candidate became leader.
-    fn value_at(&self, told: &Observed, first: i64) -> i64 {
-        let until = self.values.range(told.token..=first).rev();
+    fn value_at(&self, reported: &Observed, first: i64) -> i64 {
+        let until = self.values.range(reported.token..=first).rev();
         until
             .map(|(_, kv)| kv)
-            .find(|kv| kv.key == told.key.as_bytes())
-            .map_or(told.token, |kv| kv.mod_revision)
+            .find(|kv| kv.key == reported.key.as_bytes())
+            .map_or(reported.token, |kv| kv.mod_revision)
     }
 }

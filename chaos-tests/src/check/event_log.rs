@@ -122,9 +122,9 @@ fn take(
             witness.violations.push(
                 Violation::new(format!(
                     "witnesses disagree on revision {revision}: it is {} for witness {}, but {} for witness {} at member {}",
-                    told(&before.events),
+                    format_events(&before.events),
                     before.watcher,
-                    told(&events),
+                    format_events(&events),
                     step.watcher,
                     step.member,
                 ))
@@ -143,8 +143,8 @@ fn same(a: &[Event], b: &[Event]) -> bool {
 }
 
 /// Formats events.
-pub(super) fn told(events: &[Event]) -> String {
-    let told: Vec<String> = events
+pub(super) fn format_events(events: &[Event]) -> String {
+    let formatted: Vec<String> = events
         .iter()
         .map(|event| {
             let kv = event.kv.clone().unwrap_or_default();
@@ -156,7 +156,7 @@ pub(super) fn told(events: &[Event]) -> String {
             }
         })
         .collect();
-    format!("[{}]", told.join(", "))
+    format!("[{}]", formatted.join(", "))
 }
 
 /// Merges the revisions into one log, up to the first gap.

@@ -148,7 +148,7 @@ fn records(judgement: &mut Judgement, witness: &EventLog, locks: &BTreeMap<Strin
     }
 }
 
-fn told(hold: &Hold) -> String {
+fn format_hold(hold: &Hold) -> String {
     format!(
         "{} {} was held by client {} with token {} from {} to {} ms",
         hold.workload,
@@ -184,13 +184,13 @@ fn holds(judgement: &mut Judgement, history: &History) {
             if let Some(before) = longest
                 && hold.from < before.until
             {
-                let what = format!("{}, while {}", told(hold), told(before));
+                let what = format!("{}, while {}", format_hold(hold), format_hold(before));
                 judgement.violated(Violation::new(what).at(hold.from));
             }
             if let Some(before) = newest
                 && hold.token <= before.token
             {
-                let what = format!("{}, after {}", told(hold), told(before));
+                let what = format!("{}, after {}", format_hold(hold), format_hold(before));
                 judgement.violated(Violation::new(what).at(hold.from));
             }
             if longest.is_none_or(|longest| longest.until < hold.until) {
@@ -223,7 +223,7 @@ fn keys_of_holds(
         if known < hold.until && !deleters.may_have(hold.key.as_bytes(), end, &timing) {
             let what = format!(
                 "{}, but its key had been deleted by {} ms",
-                told(hold),
+                format_hold(hold),
                 known / 1_000_000
             );
             judgement.violated(Violation::new(what).at_revision(end).at(known));

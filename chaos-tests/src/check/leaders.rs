@@ -62,7 +62,7 @@ fn said(history: &History) -> Vec<StatusReport> {
         }),
         _ => None,
     });
-    let told = history
+    let reported = history
         .successes()
         .filter_map(|(op, response)| match response {
             Response::Status(status) => {
@@ -80,7 +80,7 @@ fn said(history: &History) -> Vec<StatusReport> {
             _ => None,
         });
     let seen: Vec<StatusReport> = seen.collect();
-    seen.into_iter().chain(told).collect()
+    seen.into_iter().chain(reported).collect()
 }
 
 fn one_per_term(said: &[StatusReport], judgement: &mut Judgement) {
@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn a_member_that_forgets_what_was_committed_is_found() {
-        let told = |id, raft_index| {
+        let reported = |id, raft_index| {
             let status = pb::StatusResponse {
                 raft_index,
                 ..Default::default()
@@ -231,8 +231,8 @@ mod tests {
             Record::Operation(operation("maintenance", id, during, request, outcome))
         };
         let judged = |indexes: [u64; 3]| {
-            let told = (1..).zip(indexes).map(|(id, index)| told(id, index));
-            judge(&History::of(told)).violations
+            let reported = (1..).zip(indexes).map(|(id, index)| reported(id, index));
+            judge(&History::of(reported)).violations
         };
         assert_eq!(judged([7, 7, 9]), []);
         let found = judged([7, 9, 8]);

@@ -13,7 +13,7 @@ use crate::history::{Request, Response, executed_ops};
 use crate::model::sort_keys;
 
 /// Formats a key-value pair.
-pub fn told(kv: &KeyValue) -> String {
+pub fn format_kv(kv: &KeyValue) -> String {
     format!(
         "{} = {} (created {}, modified {}, version {}, lease {:x})",
         String::from_utf8_lossy(&kv.key),
@@ -25,13 +25,13 @@ pub fn told(kv: &KeyValue) -> String {
     )
 }
 
-fn all_told(kvs: &[KeyValue]) -> String {
-    let told: Vec<String> = kvs.iter().map(told).collect();
-    format!("[{}]", told.join(", "))
+fn format_kvs(kvs: &[KeyValue]) -> String {
+    let formatted: Vec<String> = kvs.iter().map(format_kv).collect();
+    format!("[{}]", formatted.join(", "))
 }
 
-fn one_told(kv: Option<&KeyValue>) -> String {
-    kv.map_or_else(|| "nothing".into(), told)
+fn format_optional_kv(kv: Option<&KeyValue>) -> String {
+    kv.map_or_else(|| "nothing".into(), format_kv)
 }
 
 /// Compares a range response with the model's.
@@ -55,8 +55,8 @@ pub fn range(
     if !kvs_agree(request, &model.kvs, &actual.kvs, model.more) {
         return Err(format!(
             "has {}, expected {}",
-            all_told(&actual.kvs),
-            all_told(&model.kvs)
+            format_kvs(&actual.kvs),
+            format_kvs(&model.kvs)
         ));
     }
     Ok(())
@@ -115,8 +115,8 @@ pub fn put(model: &pb::PutResponse, actual: &pb::PutResponse) -> Result<(), Stri
     }
     Err(format!(
         "has the previous value {}, expected {}",
-        one_told(actual.prev_kv.as_ref()),
-        one_told(model.prev_kv.as_ref())
+        format_optional_kv(actual.prev_kv.as_ref()),
+        format_optional_kv(model.prev_kv.as_ref())
     ))
 }
 
@@ -134,8 +134,8 @@ pub fn delete_range(
     if model.prev_kvs != actual.prev_kvs {
         return Err(format!(
             "has the previous values {}, expected {}",
-            all_told(&actual.prev_kvs),
-            all_told(&model.prev_kvs)
+            format_kvs(&actual.prev_kvs),
+            format_kvs(&model.prev_kvs)
         ));
     }
     Ok(())

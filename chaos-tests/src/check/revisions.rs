@@ -14,7 +14,7 @@ use super::attribution::{Explanations, Leases, Services};
 use super::effects::{self, Kind};
 use super::event_log::{self, EventLog, Revision};
 use super::known_revisions::KnownRevisions;
-use super::response_match::{self, told};
+use super::response_match::{self, format_kv};
 use crate::history::{History, Operation, Outcome, Request, Response};
 use crate::model::{Change, Model};
 use crate::verdict::{Judgement, Violation};
@@ -168,13 +168,13 @@ impl<'a> Replay<'a> {
             let kv = event.kv.clone().unwrap_or_default();
             let before = self.model.get(&kv.key, base);
             if event.prev_kv.is_some() && event.prev_kv.as_ref() != before {
-                let said = event.prev_kv.as_ref().map(told);
+                let said = event.prev_kv.as_ref().map(format_kv);
                 self.judgement.violated(
                     Violation::new(format!(
                         "an event at revision {} has the previous value {}, expected {}",
                         base + 1,
                         said.unwrap_or_default(),
-                        before.map_or_else(|| "nothing".into(), told)
+                        before.map_or_else(|| "nothing".into(), format_kv)
                     ))
                     .seen_by(seen.watcher)
                     .at_revision(base + 1)
@@ -183,7 +183,7 @@ impl<'a> Replay<'a> {
             }
             let wrong = if is_put(event) {
                 let now = draft.set(&kv.key, kv.value.clone(), kv.lease);
-                (now != kv).then(|| format!("{}, expected {}", told(&kv), told(&now)))
+                (now != kv).then(|| format!("{}, expected {}", format_kv(&kv), format_kv(&now)))
             } else if draft.remove(&kv.key).is_none() {
                 let key = String::from_utf8_lossy(&kv.key);
                 Some(format!("the deletion of {key}, which did not exist"))
@@ -213,7 +213,7 @@ impl<'a> Replay<'a> {
                 } else {
                     Some(format!(
                         "does not match the events of that revision: {}",
-                        event_log::told(&seen.events)
+                        event_log::format_events(&seen.events)
                     ))
                 }
             }
@@ -252,7 +252,7 @@ impl<'a> Replay<'a> {
             self.judgement.violated(
                 Violation::new(format!(
                     "no operation explains revision {revision}, which is {}{hint}",
-                    event_log::told(&seen.events)
+                    event_log::format_events(&seen.events)
                 ))
                 .by(operations)
                 .seen_by(seen.watcher)

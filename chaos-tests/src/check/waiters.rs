@@ -72,7 +72,7 @@ pub fn judge(history: &History) -> Judgement {
             if let Some(line) = line {
                 let key = place(wait.0, wait.1);
                 for place in line.places.iter().filter(|place| place.key == key) {
-                    told_soon(&mut judgement, op, place, &timing);
+                    returns_promptly(&mut judgement, op, place, &timing);
                     taken_away(&mut judgement, op, place, &timing, end);
                 }
             }
@@ -144,7 +144,7 @@ fn may_be_of(op: &Operation, place: &Waiter, timing: &Timing) -> bool {
 }
 
 /// Checks that a call returns soon after its key reaches the head of the queue.
-fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Waiter, timing: &Timing) {
+fn returns_promptly(judgement: &mut Judgement, op: &Operation, place: &Waiter, timing: &Timing) {
     let Some(first) = place.first.map(|first| timing.known(first)) else {
         return;
     };

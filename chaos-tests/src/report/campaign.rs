@@ -175,13 +175,17 @@ pub fn text(campaign: &Campaign) -> String {
         ("faults failed", &totals.broken),
     ] {
         if !kinds.is_empty() {
-            let kinds_told: Vec<String> = kinds
+            let kind_labels: Vec<String> = kinds
                 .iter()
                 .map(|(kind, count)| format!("{} {count}", describe::spaced(kind)))
                 .collect();
             row(
                 name,
-                format!("{}: {}", kinds.values().sum::<u64>(), kinds_told.join(", ")),
+                format!(
+                    "{}: {}",
+                    kinds.values().sum::<u64>(),
+                    kind_labels.join(", ")
+                ),
             );
         }
     }
@@ -193,8 +197,8 @@ pub fn text(campaign: &Campaign) -> String {
             .map(|growth| of(&growth.last))
             .collect();
         if let (Some(usual), Some(most)) = (percentile(&mut used, 50), used.last()) {
-            let told = format!("{usual}{unit} at the end of a run, at most {most}{unit}");
-            row(name, told);
+            let formatted = format!("{usual}{unit} at the end of a run, at most {most}{unit}");
+            row(name, formatted);
         }
     }
     for episode in &campaign.episodes {
@@ -207,8 +211,8 @@ pub fn text(campaign: &Campaign) -> String {
                 format!("{name} {early} to {last}{unit}")
             });
             let seconds = growth.watched_ms / 1000;
-            let told = format!("m{} in {seconds} s: {}", growth.member, grown.join(", "));
-            row(&episode.name, told);
+            let formatted = format!("m{} in {seconds} s: {}", growth.member, grown.join(", "));
+            row(&episode.name, formatted);
         }
     }
     let examined: u64 = campaign.facts.values().sum();

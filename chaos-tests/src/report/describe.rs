@@ -661,7 +661,7 @@ mod tests {
 
     #[test]
     fn plan_description_is_one_sentence() {
-        let told = plan(&Plan {
+        let formatted = plan(&Plan {
             name: "one".into(),
             seed: 1,
             members: 3,
@@ -682,18 +682,18 @@ mod tests {
             gates: Vec::new(),
         });
         assert_eq!(
-            told,
+            formatted,
             "Three members under load for 20 s: 4 register clients; 1 fault: isolate leader at 3 s for 5 s."
         );
     }
 
     #[test]
     fn fault_description_has_target_and_parameters() {
-        let told = fault(&Fault::Delay {
+        let formatted = fault(&Fault::Delay {
             ms: 100,
             jitter_ms: 50,
         });
-        assert_eq!(told, "delay 100 ms, jitter 50 ms");
+        assert_eq!(formatted, "delay 100 ms, jitter 50 ms");
         assert_eq!(
             fault(&Fault::Pause {
                 target: Target::Member(2)

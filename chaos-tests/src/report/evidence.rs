@@ -112,14 +112,14 @@ fn then(timeline: &Timeline<'_>, at: Nanos) -> String {
         lane.role(at)
             .is_some_and(|stretch| stretch.role == Role::Leader)
     };
-    let mut told: Vec<String> = timeline
+    let mut formatted: Vec<String> = timeline
         .lanes
         .iter()
         .filter(leads)
         .map(|lane| format!("m{} was leader", lane.member))
         .collect();
-    if told.is_empty() {
-        told.push("no leader".into());
+    if formatted.is_empty() {
+        formatted.push("no leader".into());
     }
     for band in &timeline.bands {
         let skipped = matches!(band.effect, Effect::Skipped(_) | Effect::Idle(_));
@@ -127,9 +127,9 @@ fn then(timeline: &Timeline<'_>, at: Nanos) -> String {
             continue;
         }
         let gone = if at > band.until { " just healed" } else { "" };
-        told.push(format!("{}{gone}", band.label()));
+        formatted.push(format!("{}{gone}", band.label()));
     }
-    told.join(" · ")
+    formatted.join(" · ")
 }
 
 fn table(operations: &[&Operation], anchored: &mut BTreeSet<u64>) -> Markup {

@@ -211,10 +211,10 @@ fn member(lane: &MemberLane, timeline: &Timeline<'_>, scale: Scale) -> Part {
         .flat_map(|lane| &lane.applied)
         .map(|(_, index)| *index)
         .max();
-    let mut told = None;
+    let mut reported = None;
     let mut terms = Vec::new();
     for stretch in &lane.stretches {
-        if let Some(term) = stretch.term.filter(|term| told != Some(*term)) {
+        if let Some(term) = stretch.term.filter(|term| reported != Some(*term)) {
             let label = format!("term {term}");
             let short = term.to_string();
             let room = scale.x(stretch.until) - scale.x(stretch.from);
@@ -224,7 +224,7 @@ fn member(lane: &MemberLane, timeline: &Timeline<'_>, scale: Scale) -> Part {
                 (room > 12.0).then_some(short)
             };
             if let Some(label) = label {
-                told = Some(term);
+                reported = Some(term);
                 terms.push((scale.x(stretch.from), stretch.role, label));
             }
         }

@@ -134,8 +134,8 @@ fn not_made(plan: &Plan, history: &History) -> BTreeMap<(&'static str, String, S
             Effect::Idle(why) => ("NOT APPLICABLE", why),
             _ => continue,
         };
-        let told = (word, describe::spaced(&band.kind), why);
-        *not_made.entry(told).or_default() += 1;
+        let reported = (word, describe::spaced(&band.kind), why);
+        *not_made.entry(reported).or_default() += 1;
     }
     not_made
 }

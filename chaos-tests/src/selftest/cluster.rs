@@ -54,7 +54,7 @@ fn any_member(rng: &mut SmallRng) -> Member {
 
 /// Makes a follower also claim leadership of its term, for as long as it keeps applying entries.
 fn two_leaders(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    let mut told: BTreeMap<(u64, bool, Member), BTreeSet<u64>> = BTreeMap::new();
+    let mut reported: BTreeMap<(u64, bool, Member), BTreeSet<u64>> = BTreeMap::new();
     for step in &history.members {
         if let MemberEvent::Status {
             leads,
@@ -63,16 +63,16 @@ fn two_leaders(history: &mut History, rng: &mut SmallRng) -> Option<()> {
             ..
         } = step.event
         {
-            let applied = told.entry((term, leads, step.member)).or_default();
+            let applied = reported.entry((term, leads, step.member)).or_default();
             applied.insert(applied_index);
         }
     }
-    told.retain(|_, applied| applied.len() > 1);
+    reported.retain(|_, applied| applied.len() > 1);
     let another_leads = |term: u64, follower: Member| {
-        let mut told = told.keys();
-        told.any(|(of, leads, leader)| *leads && *of == term && *leader != follower)
+        let mut reported = reported.keys();
+        reported.any(|(of, leads, leader)| *leads && *of == term && *leader != follower)
     };
-    let followers = told
+    let followers = reported
         .keys()
         .filter(|(term, leads, follower)| !leads && another_leads(*term, *follower));
     let (of, _, follower) = followers.choose(rng)?;
@@ -93,19 +93,19 @@ fn go_back(
     rng: &mut SmallRng,
     change: impl FnOnce(&mut u64, &mut u64),
 ) -> Option<()> {
-    let mut told: BTreeMap<Member, usize> = BTreeMap::new();
+    let mut reported: BTreeMap<Member, usize> = BTreeMap::new();
     let mut later = Vec::new();
     for step in &mut history.members {
-        let told = told.entry(step.member).or_default();
+        let reported = reported.entry(step.member).or_default();
         match &mut step.event {
-            MemberEvent::Started { .. } | MemberEvent::Ended { .. } => *told = 0,
+            MemberEvent::Started { .. } | MemberEvent::Ended { .. } => *reported = 0,
             MemberEvent::Status {
                 term,
                 applied_index,
                 ..
             } if *applied_index > 0 => {
-                *told += 1;
-                if *told > 2 {
+                *reported += 1;
+                if *reported > 2 {
                     later.push((term, applied_index));
                 }
             }
@@ -118,17 +118,17 @@ fn go_back(
 
 /// Picks a member's state hash at an index for which another member also reported one.
 fn compared_hash(history: &History, rng: &mut SmallRng) -> Option<(MemberStep, u64)> {
-    let mut told: BTreeMap<u64, BTreeSet<Member>> = BTreeMap::new();
+    let mut reported: BTreeMap<u64, BTreeSet<Member>> = BTreeMap::new();
     let mut hashes = Vec::new();
     for step in &history.members {
         if let MemberEvent::StateHash { index, .. } = step.event {
-            told.entry(index).or_default().insert(step.member);
+            reported.entry(index).or_default().insert(step.member);
             hashes.push((step, index));
         }
     }
     let compared = hashes
         .into_iter()
-        .filter(|(_, index)| told[index].len() > 1);
+        .filter(|(_, index)| reported[index].len() > 1);
     let drawn = compared.choose(rng);
     drawn.map(|(step, index)| (step.clone(), index))
 }
@@ -255,7 +255,7 @@ fn blind_witness(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let last = writes.max().unwrap_or_default();
     history.watches.retain(|step| {
         let newest = match &step.step {
-            WatchEvent::Received(told) => told.events.last().map_or(0, revision_of),
+            WatchEvent::Received(reported) => reported.events.last().map_or(0, revision_of),
             _ => 0,
         };
         step.workload != WITNESS || step.member != member || newest < last

@@ -68,8 +68,8 @@ mutations! {
         "an acknowledged proclamation is not written" => lose_proclamation,
         "an observer misses a leader" => skip_leader,
         "an observer misses a proclamation" => skip_proclamation,
-        "an observer receives a duplicate" => tell_twice,
-        "an observer sees a leader that never existed" => tell_invented,
+        "an observer receives a duplicate" => report_twice,
+        "an observer sees a leader that never existed" => report_invented,
         "the wrong leader is reported" => say_other_leads,
     }
 }
@@ -421,8 +421,8 @@ fn take_place(history: &mut History, rng: &mut SmallRng) -> Option<()> {
         })
     };
     let (at, _) = given_up(history, rng, workload::lock::LINES, wanted)?;
-    let told = Error::new(2, "mutex: session is expired");
-    history.operations[at].outcome = Outcome::Unknown(told);
+    let reported = Error::new(2, "mutex: session is expired");
+    history.operations[at].outcome = Outcome::Unknown(reported);
     Some(())
 }
 
@@ -570,7 +570,7 @@ fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let timing = Timing::of(history);
     let first = |place: &Waiter| timing.known(place.first.unwrap_or_default());
     // The waiter's key must still exist when others are served afterwards.
-    let is_told = |place: &Waiter| {
+    let is_reported = |place: &Waiter| {
         let first = first(place);
         let stays = |end| timing.not_before(end) > first;
         place.end.is_none_or(stays)
@@ -581,7 +581,7 @@ fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> Option<()> {
                     && timing.is_calm(first, op.returned)
             })
     };
-    let waited = waited(history, rng, is_told)?;
+    let waited = waited(history, rng, is_reported)?;
     delay(history, first(&waited) + 1);
     Some(())
 }
@@ -659,44 +659,44 @@ fn lose_proclamation(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 }
 
 /// Picks an observer's notification between two other leaders.
-fn told_between(history: &History, rng: &mut SmallRng) -> Option<usize> {
+fn notification_between(history: &History, rng: &mut SmallRng) -> Option<usize> {
     let observed = &history.observed;
     let inner = (0..observed.len()).filter(|at| {
-        let told = &observed[*at];
+        let reported = &observed[*at];
         let mut of_others = observed
             .iter()
-            .filter(|other| other.observer == told.observer);
-        of_others.clone().any(|other| other.token < told.token)
-            && of_others.any(|other| other.token > told.token)
+            .filter(|other| other.observer == reported.observer);
+        of_others.clone().any(|other| other.token < reported.token)
+            && of_others.any(|other| other.token > reported.token)
     });
     inner.choose(rng)
 }
 
 fn skip_leader(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    let at = told_between(history, rng)?;
+    let at = notification_between(history, rng)?;
     let skipped = history.observed[at].clone();
-    history
-        .observed
-        .retain(|told| told.observer != skipped.observer || told.token != skipped.token);
+    history.observed.retain(|reported| {
+        reported.observer != skipped.observer || reported.token != skipped.token
+    });
     Some(())
 }
 
 fn skip_proclamation(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    let at = told_between(history, rng)?;
+    let at = notification_between(history, rng)?;
     history.observed.remove(at);
     Some(())
 }
 
-fn tell_twice(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    let at = told_between(history, rng)?;
+fn report_twice(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let at = notification_between(history, rng)?;
     let again = history.observed[at].clone();
     history.observed.insert(at, again);
     Some(())
 }
 
-fn tell_invented(history: &mut History, rng: &mut SmallRng) -> Option<()> {
-    let told = history.observed.iter_mut().choose(rng)?;
-    told.token += 1;
+fn report_invented(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+    let reported = history.observed.iter_mut().choose(rng)?;
+    reported.token += 1;
     Some(())
 }
 
@@ -722,7 +722,7 @@ mod tests {
     #[test]
     fn observer_may_skip_a_leader_only_after_compaction() {
         let mut history = COORDINATION.history.clone();
-        let at = told_between(&history, &mut seed::stream(0, "missed")).expect("leaders");
+        let at = notification_between(&history, &mut seed::stream(0, "missed")).expect("leaders");
         let missed = history.observed[at].clone();
         let lines = lines(&event_log::gather(&history), workload::election::LINES);
         let place = lines[&missed.election].place(missed.key.as_bytes(), missed.token);
@@ -730,7 +730,7 @@ mod tests {
         let is_missed = |token| token == missed.token;
         history
             .observed
-            .retain(|told| told.observer != missed.observer || !is_missed(told.token));
+            .retain(|reported| reported.observer != missed.observer || !is_missed(reported.token));
         let mut found = |revision| {
             let request = pb::CompactionRequest {
                 revision,

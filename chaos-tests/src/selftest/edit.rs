@@ -106,7 +106,7 @@ pub fn add_revision(history: &mut History, change: impl FnOnce(&mut Draft<'_>)) 
         .watches
         .iter()
         .filter(|step| step.workload == event_log::WORKLOAD)
-        .rfind(|step| matches!(&step.step, WatchEvent::Received(told) if !told.events.is_empty()))
+        .rfind(|step| matches!(&step.step, WatchEvent::Received(reported) if !reported.events.is_empty()))
     else {
         return;
     };

@@ -137,7 +137,7 @@ fn open_latch(history: &mut History, rng: &mut SmallRng) -> Option<()> {
 fn look(
     history: &History,
     rng: &mut SmallRng,
-    is_told: fn(&RecipeOp, &RecipeOp) -> bool,
+    is_reported: fn(&RecipeOp, &RecipeOp) -> bool,
 ) -> Option<(usize, RecipeOp)> {
     let looks = history.recipe_ops.iter().enumerate();
     let looks = looks.filter(|(_, look)| matches!(look.what, RecipeEvent::Found(_)));
@@ -146,8 +146,8 @@ fn look(
             let directory = op.name.rsplit_once('/').map(|(directory, _)| directory);
             directory == Some(&look.name) && op.told < look.asked
         });
-        let told = of_directory.filter(move |op| is_told(op, look));
-        told.map(move |op| (at, op.clone()))
+        let reported = of_directory.filter(move |op| is_reported(op, look));
+        reported.map(move |op| (at, op.clone()))
     });
     pairs.choose(rng)
 }

@@ -20,7 +20,7 @@ mutations! {
         "a user writes without permission" => write,
         "a forbidden write with an unknown outcome is applied" => apply_unauthorized_write,
         "a permitted request is denied" => refuse,
-        "a watch receives events after its permission is revoked" => tell,
+        "a watch receives events after its permission is revoked" => leak_event,
         "a watch stays open after its permission is revoked" => go_on,
     }
 }
@@ -151,7 +151,7 @@ fn lost_right(history: &History, rng: &mut SmallRng, after: Nanos) -> Option<usi
     ends.map(|(at, _)| at).choose(rng)
 }
 
-fn tell(history: &mut History, rng: &mut SmallRng) -> Option<()> {
+fn leak_event(history: &mut History, rng: &mut SmallRng) -> Option<()> {
     let at = lost_right(history, rng, 0)?;
     let WatchEvent::Received(response) = &mut history.watches[at].step else {
         return None;

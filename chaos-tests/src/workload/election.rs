@@ -184,7 +184,7 @@ impl Observer {
         }
     }
 
-    fn told(&self, observer: u32, kv: &KeyValue) {
+    fn record_observed(&self, observer: u32, kv: &KeyValue) {
         self.context.recorder.add(Record::Observed(Observed {
             workload: ELECTION.to_owned(),
             observer,
@@ -206,10 +206,10 @@ impl Observer {
         let Ok(response) = self.client.election().observe(request).await else {
             return;
         };
-        let mut told = response.into_inner();
-        while let Ok(Some(response)) = told.message().await {
+        let mut responses = response.into_inner();
+        while let Ok(Some(response)) = responses.message().await {
             if let Some(kv) = response.kv {
-                self.told(observer, &kv);
+                self.record_observed(observer, &kv);
             }
         }
     }
@@ -232,7 +232,7 @@ impl Observer {
             }
             let first = found.kvs.into_iter().next();
             if let Some(first) = &first {
-                self.told(observer, first);
+                self.record_observed(observer, first);
             }
             let watched = match first {
                 Some(first) => (first.key, Bytes::new()),
@@ -273,7 +273,7 @@ impl Observer {
                 if event.r#type != 0 {
                     return Some(kv.mod_revision);
                 }
-                self.told(observer, kv);
+                self.record_observed(observer, kv);
             }
         }
     }

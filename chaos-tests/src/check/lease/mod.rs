@@ -399,10 +399,10 @@ impl Judge {
                     until.saturating_sub(left.returned) / 1_000_000_000
                 });
                 let most = ttl.cast_unsigned() + self.slack.election.as_secs() + 2;
-                let told = left.ttl.cast_unsigned();
-                if told < least || told > most {
+                let reported = left.ttl.cast_unsigned();
+                if reported < least || reported > most {
                     let what = format!(
-                        "member {} reported a remaining TTL of {told} s for lease {id:x}, expected {least} to {most} s",
+                        "member {} reported a remaining TTL of {reported} s for lease {id:x}, expected {least} to {most} s",
                         left.member
                     );
                     violations.push(Violation::new(what).by([left.op]).at(left.returned));
@@ -588,7 +588,7 @@ mod tests {
             kv: Some(kv),
             prev_kv: None,
         });
-        let told = WatchEvent::Received(pb::WatchResponse {
+        let reported = WatchEvent::Received(pb::WatchResponse {
             events: events.to_vec(),
             ..Default::default()
         });
@@ -600,7 +600,7 @@ mod tests {
             Record::Operation(granted_for(2, 1, 0)),
             Record::Operation(put(2, SECOND)),
             seen(WatchEvent::Asked(pb::WatchCreateRequest::default()), 1),
-            seen(told, 3 * SECOND),
+            seen(reported, 3 * SECOND),
             fault("kill", trouble, Phase::Installing),
             Record::Operation(put(4, 20 * SECOND)),
         ]);

@@ -41,9 +41,9 @@ fn sums(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     };
     let mut started_at: Vec<Nanos> = added().map(|(recipe_op, _)| recipe_op.asked).collect();
     let known = added().filter(|(_, sum)| sum.is_some());
-    let mut told: Vec<Nanos> = known.map(|(recipe_op, _)| recipe_op.told).collect();
+    let mut completed_at: Vec<Nanos> = known.map(|(recipe_op, _)| recipe_op.told).collect();
     started_at.sort_unstable();
-    told.sort_unstable();
+    completed_at.sort_unstable();
     let mut seen = BTreeSet::new();
     for recipe_op in recipe_ops {
         let (sum, own) = match recipe_op.what {
@@ -52,7 +52,8 @@ fn sums(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
             _ => continue,
         };
         judgement.count("sums", 1);
-        let least = told.partition_point(|told| *told < recipe_op.asked) + own;
+        let least =
+            completed_at.partition_point(|completed_at| *completed_at < recipe_op.asked) + own;
         let most = started_at.partition_point(|started_at| *started_at < recipe_op.told);
         let sum = usize::try_from(sum).unwrap_or(0);
         if !(least..=most).contains(&sum) {
@@ -124,15 +125,15 @@ fn arrivals(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         ARRIVALS.saturating_sub(u32::try_from(arrived).unwrap_or(u32::MAX))
     };
     for recipe_op in recipe_ops {
-        let RecipeEvent::Missing(told) = recipe_op.what else {
+        let RecipeEvent::Missing(reported) = recipe_op.what else {
             continue;
         };
         judgement.count("looks at latches", 1);
         let most = missing(&|arrived| arrived.told < recipe_op.asked);
         let least = missing(&|arrived| arrived.asked < recipe_op.told);
-        if !(least..=most).contains(&told) {
+        if !(least..=most).contains(&reported) {
             let what =
-                format!("saw {told} missing arrivals at the latch, expected {least} to {most}");
+                format!("saw {reported} missing arrivals at the latch, expected {least} to {most}");
             judgement.violated(violation(recipe_op, what));
         }
     }
@@ -143,8 +144,8 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn recipe_op(started_at: Nanos, told: Nanos, what: RecipeEvent) -> RecipeOp {
-        planted::recipe_op("a", [started_at, told, told], what)
+    fn recipe_op(started_at: Nanos, completed_at: Nanos, what: RecipeEvent) -> RecipeOp {
+        planted::recipe_op("a", [started_at, completed_at, completed_at], what)
     }
 
     fn wrong(recipe_ops: Vec<RecipeOp>) -> usize {
@@ -169,18 +170,19 @@ mod tests {
 
     #[test]
     fn detects_lost_update() {
-        let twice = [(1, 5), (2, 6)]
-            .map(|(started_at, told)| recipe_op(started_at, told, RecipeEvent::Added(Some(1))));
+        let twice = [(1, 5), (2, 6)].map(|(started_at, completed_at)| {
+            recipe_op(started_at, completed_at, RecipeEvent::Added(Some(1)))
+        });
         assert_eq!(wrong(twice.into()), 1);
     }
 
     #[test]
     fn latch_counts_only_arrived_participants() {
-        let missing = |told| {
+        let missing = |reported| {
             let arrived = |who: &str| RecipeEvent::Arrived(who.into());
             let twice = [1, 3].map(|at| recipe_op(at, at + 1, arrived("ann")));
             let lost = recipe_op(5, Nanos::MAX, arrived("bob"));
-            let look = recipe_op(7, 8, RecipeEvent::Missing(told));
+            let look = recipe_op(7, 8, RecipeEvent::Missing(reported));
             wrong(twice.into_iter().chain([lost, look]).collect())
         };
         assert_eq!([0, 1, 2, 3].map(missing), [1, 0, 0, 1]);

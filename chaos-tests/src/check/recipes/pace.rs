@@ -114,8 +114,8 @@ mod tests {
 
     fn wrong(recipe_ops: impl IntoIterator<Item = (Nanos, Nanos, RecipeEvent)>) -> usize {
         let recipe_ops = recipe_ops.into_iter();
-        let recipe_ops = recipe_ops.map(|(started_at, told, what)| {
-            planted::recipe_op("a", [started_at, told, told], what)
+        let recipe_ops = recipe_ops.map(|(started_at, completed_at, what)| {
+            planted::recipe_op("a", [started_at, completed_at, completed_at], what)
         });
         planted::violations(judge, recipe_ops.collect())
     }

@@ -109,12 +109,12 @@ fn limit(recipe_ops: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
             _ => None,
         });
     let all: Vec<(Nanos, Nanos, u32)> = set.chain([first]).collect();
-    let stood = all.iter().filter(|(started_at, told, _)| {
+    let stood = all.iter().filter(|(started_at, completed_at, _)| {
         // Unless another change definitely superseded it before that time.
         *started_at <= to
             && !all
                 .iter()
-                .any(|(later, done, _)| later > told && *done < from)
+                .any(|(later, done, _)| later > completed_at && *done < from)
     });
     stood.map(|(.., limit)| *limit).max().unwrap_or(PERMITS)
 }
@@ -149,13 +149,23 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn recipe_op(started_at: Nanos, told: Nanos, until: Nanos, what: RecipeEvent) -> RecipeOp {
-        planted::recipe_op("a", [started_at, told, until], what)
+    fn recipe_op(
+        started_at: Nanos,
+        completed_at: Nanos,
+        until: Nanos,
+        what: RecipeEvent,
+    ) -> RecipeOp {
+        planted::recipe_op("a", [started_at, completed_at, until], what)
     }
 
-    fn held(started_at: Nanos, told: Nanos, until: Nanos, share: Share) -> RecipeOp {
-        let token = i64::try_from(told).unwrap();
-        recipe_op(started_at, told, until, RecipeEvent::Held { share, token })
+    fn held(started_at: Nanos, completed_at: Nanos, until: Nanos, share: Share) -> RecipeOp {
+        let token = i64::try_from(completed_at).unwrap();
+        recipe_op(
+            started_at,
+            completed_at,
+            until,
+            RecipeEvent::Held { share, token },
+        )
     }
 
     /// Returns the violations in the operations on one name.
@@ -180,7 +190,14 @@ mod tests {
     fn permits_are_checked_against_the_highest_possible_limit() {
         let two = Share::Permits(2);
         let both = |limit: RecipeOp| wrong(&[held(1, 2, 90, two), held(30, 40, 50, two), limit]);
-        let limit = |started_at, told| recipe_op(started_at, told, told, RecipeEvent::Limit(5));
+        let limit = |started_at, completed_at| {
+            recipe_op(
+                started_at,
+                completed_at,
+                completed_at,
+                RecipeEvent::Limit(5),
+            )
+        };
         // The limit is set before the second client's request, at an unknown time, during its wait, and after its response.
         assert_eq!(both(limit(10, 20)), 0);
         assert_eq!(both(limit(10, Nanos::MAX)), 0);

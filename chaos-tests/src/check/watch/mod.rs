@@ -271,12 +271,17 @@ impl Judge<'_> {
     fn again(&self, watch: &WatchState<'_>, revision: i64, events: &[&Event]) -> String {
         let key = |event: &Event| event.kv.clone().unwrap_or_default().key;
         let messages = watch.subscription.messages.iter();
-        let told = messages.flat_map(|message| &message.events);
-        let told: Vec<_> = told
+        let reported = messages.flat_map(|message| &message.events);
+        let reported: Vec<_> = reported
             .filter(|event| self::revision(event) == revision)
             .map(|event| key(event))
             .collect();
-        let times = |event: &&Event| told.iter().filter(|told| **told == key(event)).count();
+        let times = |event: &&Event| {
+            reported
+                .iter()
+                .filter(|reported| **reported == key(event))
+                .count()
+        };
         let repeated = events.iter().any(|event| times(event) > 1);
         if repeated {
             format!("received revision {revision} twice")
@@ -303,7 +308,11 @@ impl Judge<'_> {
                 judged.count("events filtered out", 1);
                 continue;
             }
-            let what = format!("{how} revision {}: {}", entry.revision, told(&entry.event));
+            let what = format!(
+                "{how} revision {}: {}",
+                entry.revision,
+                format_event(&entry.event)
+            );
             return Err(watch.wrong(at, &what).at_revision(entry.revision));
         }
         Ok(())
@@ -324,13 +333,13 @@ impl Judge<'_> {
             if !concerns(request, event) {
                 return Err(wrong(&format!(
                     "received an event outside its key range: {}",
-                    told(event)
+                    format_event(event)
                 )));
             }
             if !lets_pass(request, event) {
                 let what = format!(
                     "received an event that its filter excludes: {}",
-                    told(event)
+                    format_event(event)
                 );
                 return Err(wrong(&what));
             }
@@ -351,7 +360,10 @@ impl Judge<'_> {
         };
         for event in events {
             if !happened.iter().any(|entry| same(event, entry)) {
-                let what = format!("received an event that never happened: {}", told(event));
+                let what = format!(
+                    "received an event that never happened: {}",
+                    format_event(event)
+                );
                 return Err(wrong(&what));
             }
         }
@@ -359,7 +371,7 @@ impl Judge<'_> {
             if !events.iter().any(|event| same(event, entry)) {
                 let what = format!(
                     "received only part of revision {revision}, without {}",
-                    told(&entry.event)
+                    format_event(&entry.event)
                 );
                 return Err(wrong(&what));
             }
@@ -416,7 +428,7 @@ impl Judge<'_> {
             "received the previous value {}, expected {}: {}",
             value(&event.prev_kv),
             value(&entry.before),
-            told(event)
+            format_event(event)
         );
         Err(watch.wrong(message.at, &what).at_revision(entry.revision))
     }
@@ -514,7 +526,7 @@ impl Judge<'_> {
                 let what = format!(
                     "did not receive revision {} for {late} ms: {}",
                     entry.revision,
-                    told(&entry.event)
+                    format_event(&entry.event)
                 );
                 Err(watch.wrong(end, &what).at_revision(entry.revision))
             }
@@ -610,7 +622,7 @@ fn short(value: &[u8]) -> String {
 }
 
 /// Formats an event.
-fn told(event: &Event) -> String {
+fn format_event(event: &Event) -> String {
     let kv = event.kv.clone().unwrap_or_default();
     let key = kv.key.escape_ascii();
     if event.r#type == EventType::Put as i32 {

@@ -64,7 +64,7 @@ fn step(member: Member, at: Nanos, step: WatchEvent) -> Record {
     })
 }
 
-fn told(revision: i64) -> WatchEvent {
+fn notification(revision: i64) -> WatchEvent {
     let kv = KeyValue {
         key: "a".into(),
         create_revision: revision,
@@ -101,9 +101,9 @@ fn judged_silence(besides: impl IntoIterator<Item = Record>) -> usize {
     for member in [1, 2] {
         records.push(step(member, 1, everything.clone()));
         records.push(step(member, 2, created.clone()));
-        records.push(step(member, 10 * SECOND, told(2)));
+        records.push(step(member, 10 * SECOND, notification(2)));
     }
-    records.push(step(2, 11 * SECOND, told(3)));
+    records.push(step(2, 11 * SECOND, notification(3)));
     records.push(step(1, 16 * SECOND, silence));
     records.extend(besides);
     judge(&History::of(records), false).violations.len()

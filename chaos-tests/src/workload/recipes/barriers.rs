@@ -56,7 +56,7 @@ pub async fn run(context: Context, clients: u32) {
         match timeout_at(deadline, rounds.changed()).await {
             Ok(completed) => completed.expect("a barrier client ends only by panicking"),
             Err(_) => {
-                Actor::new(&context, number).tell(party.recipe(), stopped_at, RecipeEvent::Stuck)
+                Actor::new(&context, number).record(party.recipe(), stopped_at, RecipeEvent::Stuck)
             }
         }
     }
@@ -109,7 +109,7 @@ impl Actor {
         }
         let invoked = self.now();
         let closed = BarrierEvent::Closed(barrier.close().await?);
-        self.tell(BARRIER, invoked, RecipeEvent::Barrier(closed));
+        self.record(BARRIER, invoked, RecipeEvent::Barrier(closed));
         Ok(true)
     }
 
@@ -121,7 +121,7 @@ impl Actor {
             return Ok(false);
         };
         let passed = BarrierEvent::Passed(revision);
-        self.tell(BARRIER, invoked, RecipeEvent::Barrier(passed));
+        self.record(BARRIER, invoked, RecipeEvent::Barrier(passed));
         Ok(true)
     }
 
@@ -170,7 +170,7 @@ impl Actor {
             return Ok(false);
         };
         let left = BarrierEvent::Left(generation);
-        self.tell(DOUBLE_BARRIER, invoked, RecipeEvent::Barrier(left));
+        self.record(DOUBLE_BARRIER, invoked, RecipeEvent::Barrier(left));
         Ok(true)
     }
 }

@@ -28,16 +28,16 @@ impl Actor {
             for _ in 0..4 {
                 let id = ids.next().await.map_err(at)?;
                 let id = if self.carelessly { id % 2 } else { id };
-                self.tell("ids", started_at, RecipeEvent::Drew(id));
+                self.record("ids", started_at, RecipeEvent::Drew(id));
             }
             return Ok(());
         }
         let counter = life.session.counter("hits").map_err(at)?;
         match counter.add(1).await {
-            Ok(sum) => self.tell("hits", started_at, RecipeEvent::Added(Some(sum))),
+            Ok(sum) => self.record("hits", started_at, RecipeEvent::Added(Some(sum))),
             Err(error) => {
                 if error.outcome() == Outcome::Unknown {
-                    self.tell("hits", started_at, RecipeEvent::Added(None));
+                    self.record("hits", started_at, RecipeEvent::Added(None));
                 }
                 return Err(at(error));
             }
@@ -58,11 +58,11 @@ impl Actor {
         let counted = self.call_with_retries(life, "counter", request, method!(count));
         match counted.await {
             Ok(counted) if add == 0 => {
-                self.tell("hits", started_at, RecipeEvent::Counted(counted.value))
+                self.record("hits", started_at, RecipeEvent::Counted(counted.value))
             }
-            Ok(counted) => self.tell("hits", started_at, RecipeEvent::Added(Some(counted.value))),
+            Ok(counted) => self.record("hits", started_at, RecipeEvent::Added(Some(counted.value))),
             Err(NoResponse::Unknown) if add == 0 => {}
-            Err(NoResponse::Unknown) => self.tell("hits", started_at, RecipeEvent::Added(None)),
+            Err(NoResponse::Unknown) => self.record("hits", started_at, RecipeEvent::Added(None)),
             Err(NoResponse::Refused) => {}
         }
     }
@@ -88,7 +88,7 @@ impl Actor {
         });
         let result = done.await.map_err(at)?;
         let result = String::from_utf8_lossy(&result).into_owned();
-        self.tell(&name, started_at, RecipeEvent::Ran(result));
+        self.record(&name, started_at, RecipeEvent::Ran(result));
         if self.carelessly {
             let _ = work.forget().await;
         }
@@ -110,7 +110,7 @@ impl Actor {
         }
         let started_at = self.now();
         let missing = latch.missing().await.map_err(at)?;
-        self.tell(&name, started_at, RecipeEvent::Missing(missing));
+        self.record(&name, started_at, RecipeEvent::Missing(missing));
         // If all participants have arrived, there is nothing to wait for.
         let opens = tokio::time::timeout(WAIT_TIMEOUT, latch.wait());
         let passes = match missing {
@@ -122,7 +122,7 @@ impl Actor {
             _ => matches!(opens.await, Ok(Ok(()))),
         };
         if passes {
-            self.tell(&name, started_at, RecipeEvent::Missing(0));
+            self.record(&name, started_at, RecipeEvent::Missing(0));
         }
         Ok(())
     }
@@ -168,7 +168,7 @@ impl Actor {
         let missing = self.call_with_retries(life, "latch", request, method!(arrive_at_latch));
         let missing = missing.await.ok()?.missing;
         arrived.acknowledge();
-        self.tell(&name, started_at, RecipeEvent::Missing(missing));
+        self.record(&name, started_at, RecipeEvent::Missing(missing));
         let started_at = self.now();
         let request = WaitAtLatchRequest {
             latch: latch.to_owned(),
@@ -176,8 +176,10 @@ impl Actor {
         };
         let waiting = self.call_with_retries(life, "latch", request, method!(wait_at_latch));
         let mut waiting = waiting.await.ok()?;
-        while let Ok(Ok(Some(told))) = tokio::time::timeout(WAIT_TIMEOUT, waiting.message()).await {
-            self.tell(&name, started_at, RecipeEvent::Missing(told.missing));
+        while let Ok(Ok(Some(message))) =
+            tokio::time::timeout(WAIT_TIMEOUT, waiting.message()).await
+        {
+            self.record(&name, started_at, RecipeEvent::Missing(message.missing));
             if who.is_empty() {
                 // No other participant will arrive.
                 break;
@@ -190,7 +192,7 @@ impl Actor {
     pub(super) async fn total(&mut self, life: &Incarnation) -> Result<(), Error> {
         let started_at = self.now();
         let total = life.session.counter("hits")?.get().await?;
-        self.tell("hits", started_at, RecipeEvent::Counted(total));
+        self.record("hits", started_at, RecipeEvent::Counted(total));
         Ok(())
     }
 }

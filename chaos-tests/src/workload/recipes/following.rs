@@ -115,7 +115,7 @@ impl Actor {
                 }
             };
             if let Ok(Ok(())) = tokio::time::timeout(CLEANUP_TIMEOUT, ended).await {
-                self.tell(&name, started_at, RecipeEvent::Gone(value));
+                self.record(&name, started_at, RecipeEvent::Gone(value));
                 self.look_around(life, directory).await.map_err(at)?;
             }
         }
@@ -125,7 +125,7 @@ impl Actor {
     async fn look_around(&mut self, life: &Incarnation, directory: &str) -> Result<(), Error> {
         let started_at = self.now();
         if let Some(found) = self.wait(directory, found(life, directory)).await? {
-            self.tell(directory, started_at, RecipeEvent::Found(found));
+            self.record(directory, started_at, RecipeEvent::Found(found));
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ impl Actor {
             .await
             .is_err()
         {
-            self.tell(
+            self.record(
                 format!("{directory}/{id}"),
                 started_at,
                 RecipeEvent::Overlooked,
@@ -193,7 +193,7 @@ impl Actor {
                 let numbers = (numbers.one, numbers.other);
                 // Both values come from the same configuration only if the revision is unchanged.
                 if config.revision() == revision {
-                    self.tell(CONFIG, started_at, RecipeEvent::Used { numbers, revision });
+                    self.record(CONFIG, started_at, RecipeEvent::Used { numbers, revision });
                 }
             }
             let is_known = revision >= set_at || config.fault().is_some();
@@ -202,7 +202,7 @@ impl Actor {
                     return Ok(());
                 }
                 if self.now() > started_at + crate::history::nanos(CLEANUP_TIMEOUT) {
-                    self.tell(CONFIG, started_at, RecipeEvent::Overlooked);
+                    self.record(CONFIG, started_at, RecipeEvent::Overlooked);
                     return Ok(());
                 }
                 end = Instant::now();

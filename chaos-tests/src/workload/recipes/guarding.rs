@@ -92,7 +92,7 @@ impl Actor {
         let written = write(line.clone(), token, false, call_timeout).await;
         if is_turned_away(&written) && belief.is_held(|| is_held(&hold)) {
             let why = "its write was refused, though it holds the lock".to_owned();
-            self.tell(GUARD, started_at, RecipeEvent::Refused(why));
+            self.record(GUARD, started_at, RecipeEvent::Refused(why));
         }
         let (delay, deletes) = (self.rng.random_range(LATE_US), self.rng.random());
         let writing = tokio::spawn(async move {
@@ -102,7 +102,7 @@ impl Actor {
         drop(belief);
         drop(hold);
         if writing.await.is_ok_and(|written| is_turned_away(&written)) {
-            self.tell(GUARD, started_at, RecipeEvent::TurnedAway);
+            self.record(GUARD, started_at, RecipeEvent::TurnedAway);
         }
     }
 }

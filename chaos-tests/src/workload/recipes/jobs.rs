@@ -153,14 +153,14 @@ impl Actor {
             0..75 => {
                 let result = Put::new(format!("{RESULTS}{payload}"), self.unique());
                 match job.ack_with([result]).await {
-                    Ok(_) => self.tell(&name, started_at, RecipeEvent::Done),
+                    Ok(_) => self.record(&name, started_at, RecipeEvent::Done),
                     Err(Error::Stale { .. }) => {}
                     Err(error) => return Err(at(error)),
                 }
             }
             75..95 if self.carelessly => job.bury("as planted").await.map_err(at)?,
             75..95 => match job.fail("as planned").await {
-                Ok(Failed::Dead) => self.tell(&name, started_at, RecipeEvent::GaveUp),
+                Ok(Failed::Dead) => self.record(&name, started_at, RecipeEvent::GaveUp),
                 Ok(_) | Err(Error::Stale { .. }) => {}
                 Err(error) => return Err(at(error)),
             },
@@ -322,7 +322,7 @@ impl Actor {
         let done = self.call_with_retries(life, "queue", request, method!(acknowledge_jobs));
         let Ok(done) = done.await else { return };
         for job in jobs.iter().filter(|job| !done.lost.contains(&job.id)) {
-            self.tell(self.job_name(payload(job)), started_at, RecipeEvent::Done);
+            self.record(self.job_name(payload(job)), started_at, RecipeEvent::Done);
         }
     }
 
@@ -340,7 +340,7 @@ impl Actor {
                 };
                 let done = self.call_with_retries(life, "queue", request, method!(acknowledge_job));
                 if done.await.is_ok() {
-                    self.tell(&name, started_at, RecipeEvent::Done);
+                    self.record(&name, started_at, RecipeEvent::Done);
                 }
             }
             75..95 => {
@@ -355,7 +355,7 @@ impl Actor {
                 };
                 let failed = self.call_with_retries(life, "queue", request, method!(fail_job));
                 if failed.await.is_ok_and(|failed| failed.dead) {
-                    self.tell(&name, started_at, RecipeEvent::GaveUp);
+                    self.record(&name, started_at, RecipeEvent::GaveUp);
                 }
             }
             _ => {
@@ -391,13 +391,13 @@ impl Actor {
         for dead in queue.dead_jobs(None, usize::MAX).await? {
             let payload = String::from_utf8_lossy(&dead.payload).into_owned();
             let (id, attempts) = (dead.id.to_string(), dead.attempts);
-            self.tell(
+            self.record(
                 self.job_name(&payload),
                 started_at,
                 RecipeEvent::Dead { id, attempts },
             );
         }
-        self.tell(self.queue_names().queue, started_at, RecipeEvent::Drained);
+        self.record(self.queue_names().queue, started_at, RecipeEvent::Drained);
         match self.role {
             Role::Queue => Ok(()),
             _ => self.total(life).await,

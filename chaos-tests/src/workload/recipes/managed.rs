@@ -149,7 +149,7 @@ impl Actor {
             .call_with_retries(life, QUEUE, request, method!(cancel_jobs))
             .await;
         if response.is_ok_and(|response| response.cancelled == 1) {
-            self.tell(QUEUE, started_at, RecipeEvent::Cancelled(job.id));
+            self.record(QUEUE, started_at, RecipeEvent::Cancelled(job.id));
         }
     }
 

@@ -313,7 +313,7 @@ impl Actor {
             match left {
                 Ok(left) if left.is_empty() => return,
                 Ok(left) if self.now() > started_at + nanos(CLEANUP_TIMEOUT) => {
-                    return self.tell("session", started_at, RecipeEvent::Left(left.join(", ")));
+                    return self.record("session", started_at, RecipeEvent::Left(left.join(", ")));
                 }
                 _ => tokio::time::sleep(RETRY_DELAY).await,
             }
@@ -342,7 +342,7 @@ impl Actor {
         }
     }
 
-    fn tell(&self, name: impl Into<String>, started_at: Nanos, what: RecipeEvent) {
+    fn record(&self, name: impl Into<String>, started_at: Nanos, what: RecipeEvent) {
         let recipe_op = self.recipe_op(name, started_at, what);
         self.context.recorder.add(Record::Deed(recipe_op));
     }
@@ -371,7 +371,7 @@ impl Actor {
     /// Records an error that no fault explains.
     fn failed(&self, name: &str, started_at: Nanos, error: &Error) {
         if let Error::Invalid(_) | Error::Client(ClientError::Malformed(_)) = error {
-            self.tell(name, started_at, RecipeEvent::Refused(error.to_string()));
+            self.record(name, started_at, RecipeEvent::Refused(error.to_string()));
         }
     }
 
@@ -397,7 +397,7 @@ impl Actor {
             given = wanted.into_future() => given.map(Some),
             () = tokio::time::sleep(call_timeout) => Ok(None),
             () = stuck => {
-                self.tell(name, started_at, RecipeEvent::Stuck);
+                self.record(name, started_at, RecipeEvent::Stuck);
                 Ok(None)
             }
         }
@@ -440,8 +440,10 @@ impl HoldRecord {
 
     /// Records a change as acknowledged now.
     fn acknowledge(mut self) {
-        let told = self.recorder.now();
-        self.recipe_ops.iter_mut().for_each(|op| op.told = told);
+        let completed_at = self.recorder.now();
+        self.recipe_ops
+            .iter_mut()
+            .for_each(|op| op.told = completed_at);
     }
 
     /// Continues the hold for `time`, or until it is lost.

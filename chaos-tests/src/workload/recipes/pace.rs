@@ -33,7 +33,7 @@ impl Actor {
         };
         let time = run.time().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time = if self.carelessly { 0 } else { time.as_secs() };
-        self.tell(CRON, started_at, RecipeEvent::Started(time));
+        self.record(CRON, started_at, RecipeEvent::Started(time));
         let mut belief = self.belief(&[CRON], started_at, run.token().revision(), Share::Alone);
         self.use_it(life, &mut belief, || run.is_held()).await;
         drop(belief);
@@ -62,7 +62,7 @@ impl Actor {
             let Some(()) = permitted.map_err(at)? else {
                 break;
             };
-            self.tell(LIMITER, started_at, RecipeEvent::Permitted(permits));
+            self.record(LIMITER, started_at, RecipeEvent::Permitted(permits));
         }
         Ok(())
     }

@@ -194,7 +194,7 @@ impl Actor {
                 return self.complete(life, &[job], 3).await;
             }
             if is_late {
-                self.tell(job.id, started_at, RecipeEvent::Job(JobEvent::Overdue));
+                self.record(job.id, started_at, RecipeEvent::Job(JobEvent::Overdue));
                 return None;
             }
         }
@@ -220,7 +220,7 @@ impl Actor {
             let stats = self.call_with_retries(life, QUEUE, request, method!(queue_stats));
             let stats = stats.await.ok()?;
             if stats.free + stats.taken + stats.delayed == 0 {
-                self.tell(QUEUE, started_at, RecipeEvent::Job(JobEvent::Drained));
+                self.record(QUEUE, started_at, RecipeEvent::Job(JobEvent::Drained));
                 break;
             }
             let jobs = self.claim_from_pipeline(life, RATE_LIMIT).await?;
@@ -259,7 +259,7 @@ impl Actor {
             .call_with_retries(life, QUEUE, request, method!(push_jobs))
             .await;
         if let Some((job, event)) = pushed.ok().and_then(|mut it| it.jobs.pop()).zip(event) {
-            self.tell(job.id, started_at, RecipeEvent::Job(event));
+            self.record(job.id, started_at, RecipeEvent::Job(event));
         }
     }
 
@@ -290,7 +290,7 @@ impl Actor {
                 is_isolated: job.isolated,
                 jobs: jobs.len(),
             });
-            self.tell(&job.id, started_at, RecipeEvent::Job(delivered));
+            self.record(&job.id, started_at, RecipeEvent::Job(delivered));
         }
         Some(jobs)
     }
@@ -335,7 +335,7 @@ impl Actor {
             report,
             is_confirmed,
         };
-        self.tell(&job.id, started_at, RecipeEvent::Job(reported));
+        self.record(&job.id, started_at, RecipeEvent::Job(reported));
         is_confirmed.then_some(())
     }
 

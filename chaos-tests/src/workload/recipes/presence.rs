@@ -79,12 +79,12 @@ impl Actor {
         };
         match timeout(CLEANUP_TIMEOUT, gone).await {
             Ok(true) => {
-                self.tell(&name, started_at, RecipeEvent::Gone(id));
+                self.record(&name, started_at, RecipeEvent::Gone(id));
                 self.look_by_call(life, directory).await;
             }
             // The stream that reported it has failed.
             Ok(false) => {}
-            Err(_) => self.tell(&name, started_at, RecipeEvent::Overlooked),
+            Err(_) => self.record(&name, started_at, RecipeEvent::Overlooked),
         }
     }
 
@@ -103,7 +103,7 @@ impl Actor {
             }
         };
         if let Ok(found) = found {
-            self.tell(directory, started_at, RecipeEvent::Found(found));
+            self.record(directory, started_at, RecipeEvent::Found(found));
         }
     }
 
@@ -148,12 +148,12 @@ impl Actor {
         let Ok(mut waiting) = waiting.await else {
             return;
         };
-        let Ok(Ok(Some(told))) = timeout(CLEANUP_TIMEOUT, waiting.message()).await else {
+        let Ok(Ok(Some(message))) = timeout(CLEANUP_TIMEOUT, waiting.message()).await else {
             return;
         };
-        let found = (!told.open).then(|| (value.clone(), value));
+        let found = (!message.open).then(|| (value.clone(), value));
         let found = RecipeEvent::Found(found.into_iter().collect());
-        self.tell(&barrier, started_at, found);
+        self.record(&barrier, started_at, found);
         closed.is_held(|| true);
         drop(closed);
         let opened = self.call_with_retries(life, BARRIERS, request, method!(open_barrier));
@@ -163,7 +163,7 @@ impl Actor {
         let started_at = self.now();
         let opens = async { while let Ok(Some(_)) = waiting.message().await {} };
         if timeout(CLEANUP_TIMEOUT, opens).await.is_err() {
-            self.tell(name, started_at, RecipeEvent::Overlooked);
+            self.record(name, started_at, RecipeEvent::Overlooked);
         }
     }
 }

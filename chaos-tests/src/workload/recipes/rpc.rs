@@ -105,8 +105,8 @@ impl Responses {
         loop {
             let response = self.next().await?;
             if let Some(Event::Held(held)) = response.event {
-                let (told, safe) = watch::channel(self.safe);
-                tokio::spawn(self.follow(told));
+                let (safe_tx, safe) = watch::channel(self.safe);
+                tokio::spawn(self.follow(safe_tx));
                 return Ok(Call {
                     held,
                     session: response.session,
@@ -117,14 +117,14 @@ impl Responses {
     }
 
     /// Publishes the hold's deadline until the hold is lost or released.
-    async fn follow(mut self, told: watch::Sender<Instant>) {
+    async fn follow(mut self, safe_tx: watch::Sender<Instant>) {
         loop {
             tokio::select! {
                 biased;
-                () = told.closed() => return,
+                () = safe_tx.closed() => return,
                 response = self.next() => {
                     let is_lost = response.is_err();
-                    told.send_replace(if is_lost { self.sent } else { self.safe });
+                    safe_tx.send_replace(if is_lost { self.sent } else { self.safe });
                     if is_lost {
                         return;
                     }
@@ -214,7 +214,7 @@ impl Actor {
             _ => status.message().contains("baton-request-id"),
         };
         if is_own {
-            self.tell(name, started_at, RecipeEvent::Refused(status.to_string()));
+            self.record(name, started_at, RecipeEvent::Refused(status.to_string()));
         }
     }
 }

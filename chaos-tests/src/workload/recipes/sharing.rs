@@ -251,7 +251,7 @@ impl Actor {
             None => return Ok(()),
         };
         match handed_over {
-            Ok(revision) => self.tell(ELECTION, started_at, RecipeEvent::HandedOver(revision)),
+            Ok(revision) => self.record(ELECTION, started_at, RecipeEvent::HandedOver(revision)),
             Err(Error::NoSuccessor { .. } | Error::Lost(LossReason::DeadlinePassed)) => {}
             Err(error) => return Err(at(error)),
         }

@@ -37,7 +37,7 @@ impl Actor {
             .call_with_retries(life, QUEUE, take, method!(take_jobs))
             .await
         {
-            self.tell(
+            self.record(
                 QUEUE,
                 started_at,
                 RecipeEvent::Polled(!taken.jobs.is_empty()),
@@ -56,7 +56,7 @@ impl Actor {
             .call_with_retries(life, LIMITER, acquire, method!(acquire_rate))
             .await
         {
-            self.tell(LIMITER, started_at, RecipeEvent::Polled(permit.acquired));
+            self.record(LIMITER, started_at, RecipeEvent::Polled(permit.acquired));
         }
     }
 }

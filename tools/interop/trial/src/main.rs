@@ -123,13 +123,13 @@ fn main() -> Result<()> {
         .iter()
         .map(|command| (command, true))
         .chain(arguments.contenders.iter().map(|command| (command, false)));
-    let (tell, told) = channel();
+    let (output_tx, output_rx) = channel();
     let mut contenders = Vec::new();
     for (index, (command, stays)) in commands.enumerate() {
-        contenders.push(start(&arguments, index, command, stays, tell.clone())?);
+        contenders.push(start(&arguments, index, command, stays, output_tx.clone())?);
     }
-    drop(tell);
-    let report = listen(&arguments, &mut contenders, &told)?;
+    drop(output_tx);
+    let report = listen(&arguments, &mut contenders, &output_rx)?;
     if !report.holds.is_empty() {
         judge_holds(&arguments, &contenders, report.holds)
     } else if !report.meetings.is_empty() {
@@ -220,7 +220,7 @@ fn start(
     index: usize,
     command: &str,
     stays: bool,
-    tell: Sender<(usize, Output)>,
+    output_tx: Sender<(usize, Output)>,
 ) -> Result<Contender> {
     let mut words = command.split_whitespace();
     let program = words.next().context("an empty command")?;
@@ -237,12 +237,12 @@ fn start(
     let lines = BufReader::new(child.stdout.take().context("no output")?).lines();
     thread::spawn(move || {
         for line in lines.map_while(Result::ok) {
-            if tell.send((index, Output::Line(line))).is_err() {
+            if output_tx.send((index, Output::Line(line))).is_err() {
                 return;
             }
         }
         // The receiver may be gone.
-        let _ = tell.send((index, Output::End));
+        let _ = output_tx.send((index, Output::End));
     });
     Ok(Contender {
         who: format!("#{index} {command}"),
@@ -258,13 +258,13 @@ fn start(
 fn listen(
     arguments: &Arguments,
     contenders: &mut [Contender],
-    told: &Receiver<(usize, Output)>,
+    output_rx: &Receiver<(usize, Output)>,
 ) -> Result<Report> {
     let until = Instant::now() + Duration::from_secs(arguments.limit);
     let mut report = Report::default();
     while contenders.iter().any(|contender| !contender.done) {
         let left = until.saturating_duration_since(Instant::now());
-        let Ok((index, said)) = told.recv_timeout(left) else {
+        let Ok((index, said)) = output_rx.recv_timeout(left) else {
             let waiting: BTreeMap<_, _> = contenders
                 .iter()
                 .filter(|contender| !contender.done)

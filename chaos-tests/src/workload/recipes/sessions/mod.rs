@@ -241,7 +241,7 @@ impl Actor {
         };
         if !is_expected {
             let refusal = RecipeEvent::Refused(status.to_string());
-            self.tell(&wanted.names[0], started_at, refusal);
+            self.record(&wanted.names[0], started_at, refusal);
         }
     }
 }
